@@ -58,6 +58,9 @@ pub(crate) struct RunArgs {
     /// Let the first workers run a distributed scan, on a file server that loses unsynced data
     #[arg(long)]
     pub(crate) scan: bool,
+    /// After the fault phase, heal only a majority, which must stay available and finish the work
+    #[arg(long)]
+    pub(crate) liveness: bool,
     /// Kinds of faults to omit
     #[arg(long, value_delimiter = ',', value_parser = parse_fault)]
     pub(crate) omit: Vec<Fault>,
@@ -113,6 +116,9 @@ pub(crate) struct SweepArgs {
     /// Run a distributed scan in every seed, instead of in one of four
     #[arg(long)]
     pub(crate) scan: bool,
+    /// Run every seed in liveness mode, instead of one of eleven. Implies --any-coverage
+    #[arg(long)]
+    pub(crate) liveness: bool,
     /// Skip the history checker
     #[arg(long)]
     pub(crate) unjudged: bool,
@@ -192,6 +198,7 @@ impl RunArgs {
         plan.nodes = self.nodes.map(|nodes| nodes as usize);
         plan.builds = self.builds;
         plan.scan = self.scan;
+        plan.liveness = self.liveness;
         plan.cut = Cut {
             kinds: FaultSet::of(&self.omit),
             faults: self.omit_strikes.clone(),

@@ -1,6 +1,7 @@
 //! The kinds of faults that the simulator injects.
 
 pub mod options;
+pub mod permanent;
 pub mod schedule;
 pub mod triggered;
 
@@ -93,12 +94,25 @@ faults! {
     ResumeBacklog = "resume-backlog",
     /// One node is isolated while the operator tries to replace another.
     MissedMembership = "missed-membership",
+    /// A node's syncs never complete. Only in liveness mode.
+    HungDisk = "hung-disk",
+    /// A node's links are cut and restored again and again. Only in liveness mode.
+    FlappingLink = "flapping-link",
+    /// A queued caller cancels its request while the retry is in the log. Only in liveness mode.
+    CancelRetry = "cancel-retry",
 }
 
 impl Fault {
     /// These faults use separate RNG streams, so disabling them does not affect other random choices.
-    pub const INDEPENDENT: [Fault; 4] =
-        [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog, Fault::MissedMembership];
+    pub const INDEPENDENT: [Fault; 7] = [
+        Fault::HoldLink,
+        Fault::Triggered,
+        Fault::ResumeBacklog,
+        Fault::MissedMembership,
+        Fault::HungDisk,
+        Fault::FlappingLink,
+        Fault::CancelRetry,
+    ];
 
     /// What a power loss may do to unsynced data.
     pub const POWER_LOSS: [Fault; 3] = [Fault::LostTail, Fault::TornTail, Fault::ReorderedTail];

@@ -14,6 +14,10 @@
 //! | S6 | after healing, every shard finishes and every node serves, before the event queue is empty | `world/finish`, `world` |
 //! | S7 | cursors move forward, inside the range | `model` |
 //! | S9 | the committed pages contain each file of a scan once | `world/workers/scan` |
+//! | A1 | a write is acknowledged within 3 s | `world/availability`, `world/probe` |
+//! | A2 | a node serves and has caught up within 5 s after its fault | `world/availability` |
+//! | A3 | a queued caller gets a free shard within 3 s, and a wait ends at its stated time | `world/waits` |
+//! | A4 | no node stays ready for 3 s while it is cut off or lacks a committed entry | `world/availability` |
 //! | state | every node's records match the responses; every rejection has the right reason | `ledger`, `model` |
 //! | disk | a node recovers and sends exactly what it wrote, and never serves from a damaged disk | `world/disk`, `world/process` |
 //! | voters | a new node has data before it votes; a removal leaves a reachable majority | `world/operator`, `world/configuration` |
@@ -59,6 +63,14 @@ pub enum Rule {
     S7,
     /// Every file is scanned exactly once.
     S9,
+    /// Writes are acknowledged promptly.
+    A1,
+    /// Nodes recover promptly.
+    A2,
+    /// Queued callers are served promptly.
+    A3,
+    /// A ready node keeps up.
+    A4,
     /// The records match the responses.
     State,
     /// A node recovers what it wrote, and never serves from a damaged disk.
@@ -89,6 +101,10 @@ impl Rule {
             Rule::S6 => "S6",
             Rule::S7 => "S7",
             Rule::S9 => "S9",
+            Rule::A1 => "A1",
+            Rule::A2 => "A2",
+            Rule::A3 => "A3",
+            Rule::A4 => "A4",
             Rule::State => "state",
             Rule::Disk => "disk",
             Rule::Voters => "voters",

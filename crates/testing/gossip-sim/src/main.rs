@@ -17,7 +17,9 @@ use gossip_sim::invariants::Violation;
 use gossip_sim::reach::JUDGED;
 use gossip_sim::run::{Outcome, Plan, commit, run};
 use gossip_sim::shrink::shrink;
-use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, mixed, sweep, table, verdict as verdict_on};
+use gossip_sim::sweep::{
+    LevelResult, Limit, Requirements, Verdict, has_liveness_phase, mixed, sweep, table, verdict as verdict_on,
+};
 use serde_json::json;
 
 /// A sweep spends a fifth of its time allocating short-lived values. mimalloc does that faster than the system
@@ -134,7 +136,7 @@ fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
     let limit = args.seeds.map_or(Limit::Time(share), Limit::Seeds);
     let mut results = Vec::new();
     let planted = args.planted()?;
-    let requirements = Requirements { coverage: !args.any_coverage, judged: !args.unjudged };
+    let requirements = Requirements { coverage: !args.any_coverage && !args.liveness, judged: !args.unjudged };
     // Fail early if the file cannot be written, and replace the result of an earlier sweep.
     write_result(&results, args.seed, requirements)?;
     for level in levels {
@@ -146,6 +148,7 @@ fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
             plan.judged = !args.unjudged;
             // This selects both short and normal runs: see `mixed`.
             plan.scan = args.scan || matches!(seed % 8, 3 | 4);
+            plan.liveness = args.liveness || has_liveness_phase(seed);
             plan
         });
         stdout::line(summary(&result, args.seed));

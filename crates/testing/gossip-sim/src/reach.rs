@@ -71,6 +71,22 @@ events! {
     LimitReached = "limit-reached",
     /// A parked shard was skipped.
     Skipped = "skipped",
+    /// A fault was triggered during an election.
+    FaultInElection = "fault-in-election",
+    /// A fault was triggered during a leadership transfer.
+    FaultInTransfer = "fault-in-transfer",
+    /// A fault was triggered during the replication of entries.
+    FaultInAppend = "fault-in-append",
+    /// A fault was triggered during a snapshot transfer.
+    FaultInSnapshot = "fault-in-snapshot",
+    /// A fault was triggered during a membership change.
+    FaultInMembership = "fault-in-membership",
+    /// A fault was triggered during a raise of the cluster level.
+    FaultInLevelRaise = "fault-in-level-raise",
+    /// A fault was triggered during the confirmation of a read.
+    FaultInRead = "fault-in-read",
+    /// A majority ended every run while the other nodes had permanent faults.
+    MajorityFinished = "majority-finished",
 }
 
 /// The error reasons that a sweep must reach. A reason added to the error table is included unless [`NOT_SIMULATED`] lists it.
@@ -107,6 +123,14 @@ const FAULT_EVENTS: &[Event] = &[
     Event::StaleBehind,
     Event::MemberDead,
     Event::Upgraded,
+    Event::FaultInElection,
+    Event::FaultInTransfer,
+    Event::FaultInAppend,
+    Event::FaultInSnapshot,
+    Event::FaultInMembership,
+    Event::FaultInLevelRaise,
+    Event::FaultInRead,
+    Event::MajorityFinished,
 ];
 
 /// The invariants that `gossip-check` checks in a simulated history. Each needs at least one comparison.

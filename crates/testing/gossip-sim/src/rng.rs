@@ -48,6 +48,16 @@ pub enum Subject {
     DiskChecks(u32),
     /// The node that misses a membership change, and the time.
     MissedMembership,
+    /// The triggered faults that the liveness mode adds to the fault phase.
+    Exchanges,
+    /// The permanent faults.
+    Permanent,
+    /// The probe writes.
+    Probe,
+    /// The queued callers that cancel during a retry.
+    Cancels,
+    /// The number of workers that contend in liveness mode.
+    Contenders,
 }
 
 impl Subject {
@@ -74,6 +84,11 @@ impl Subject {
             Subject::Limits => (23, 0, 0),
             Subject::DiskChecks(n) => (24, n, 0),
             Subject::MissedMembership => (25, 0, 0),
+            Subject::Exchanges => (26, 0, 0),
+            Subject::Permanent => (27, 0, 0),
+            Subject::Probe => (28, 0, 0),
+            Subject::Cancels => (29, 0, 0),
+            Subject::Contenders => (30, 0, 0),
         };
         mix(mix((u64::from(a) << 32) | u64::from(b)).wrapping_add(kind))
     }
@@ -120,6 +135,12 @@ impl Rng {
     /// A random number from `low` to `high`, inclusive.
     pub fn within(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
+    }
+
+    /// A duration from `shortest` to `shortest << doublings`. Each doubling is equally likely.
+    pub fn duration(&mut self, shortest: u64, doublings: u64) -> u64 {
+        let low = shortest << self.below(doublings);
+        self.within(low, 2 * low)
     }
 
     /// Returns `true` with a probability of `ppm` parts per million.

@@ -30,6 +30,8 @@ pub struct Plan {
     pub builds: Option<Builds>,
     /// Whether the first workers scan files together.
     pub scan: bool,
+    /// Whether a liveness phase, with permanent faults outside a majority, follows the fault phase.
+    pub liveness: bool,
     /// The planted bug.
     pub planted: Planted,
     /// Whether to record a readable trace.
@@ -66,6 +68,7 @@ impl Plan {
             cut: Cut::default(),
             builds: None,
             scan: false,
+            liveness: false,
             planted: Planted::NONE,
             readable: false,
             judged: true,
@@ -81,8 +84,10 @@ impl Plan {
         options
     }
 
-    fn drawn(&self) -> Options {
+    /// The settings before anything is omitted.
+    pub(crate) fn drawn(&self) -> Options {
         let drawn = Options::draw(self.seed, self.level, self.length, self.nodes);
+        let drawn = if self.liveness { drawn.with_liveness() } else { drawn };
         Options { builds: self.builds.unwrap_or(drawn.builds), scan: self.scan, ..drawn }
     }
 
@@ -135,6 +140,9 @@ impl fmt::Display for Plan {
         }
         if self.scan {
             f.write_str(" --scan")?;
+        }
+        if self.liveness {
+            f.write_str(" --liveness")?;
         }
         let Cut { kinds, faults, steps, workers, operations } = &self.cut;
         if kinds.iter().next().is_some() {

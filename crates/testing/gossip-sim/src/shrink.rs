@@ -3,7 +3,6 @@
 //! Each part of the simulation has its own random stream, so omitting one event rarely changes the others. A smaller
 //! run is accepted if it violates the same rule.
 
-use crate::faults::options::Options;
 use crate::faults::schedule;
 use crate::invariants::{Rule, Violation};
 use crate::run::{Cut, Plan, run};
@@ -53,8 +52,7 @@ impl Best {
 
     /// Omits scheduled faults.
     fn omit_faults(&mut self) {
-        let Plan { seed, level, length, nodes, .. } = self.plan;
-        let drawn = schedule::draw(&Options::draw(seed, level, length, nodes));
+        let drawn = schedule::draw(&self.plan.drawn());
         let kinds = self.plan.cut.kinds;
         let numbers: Vec<usize> = (0..drawn.len()).filter(|&number| !drawn[number].is_among(kinds)).collect();
         self.omit(&numbers, |cut| &mut cut.faults);

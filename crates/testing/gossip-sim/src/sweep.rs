@@ -7,6 +7,8 @@ use crate::faults::options::{Length, Level};
 use crate::invariants::Violation;
 use crate::reach::{Coverage, JUDGED, Kind};
 use crate::run::{Plan, run};
+use crate::time::{MILLI, Nanos};
+use crate::world::BOUNDS;
 
 /// When a sweep stops.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +48,8 @@ pub struct LevelResult {
     pub packets: u64,
     /// The number of history checks for each invariant, in the order of [`JUDGED`].
     pub judged: [u64; JUDGED.len()],
+    /// The longest delay of each kind and its seed, in the order of [`BOUNDS`].
+    pub longest: [(Nanos, u64); BOUNDS.len()],
 }
 
 impl LevelResult {
@@ -129,6 +133,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         applies: 0,
         packets: 0,
         judged: [0; JUDGED.len()],
+        longest: [(0, first); BOUNDS.len()],
     };
     let more = |seeds| match limit {
         Limit::Seeds(count) => seeds < count,
@@ -145,6 +150,9 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         result.packets += outcome.stats.packets;
         result.undecided += u64::from(outcome.undecided.is_some());
         result.judged.iter_mut().zip(outcome.judged).for_each(|(sum, count)| *sum += count);
+        for (longest, delay) in result.longest.iter_mut().zip(outcome.stats.longest) {
+            *longest = (delay, plan.seed).max(*longest);
+        }
         if let Some(why) = outcome.undecided
             && result.unknown.len() < MAX_KEPT
         {
@@ -167,8 +175,13 @@ pub fn mixed(seed: u64) -> Length {
     if seed.is_multiple_of(4) { Length::Normal } else { Length::Short }
 }
 
-/// The coverage table: the share of seeds in which each fault, error reason and rare event occurred, and the number of
-/// history checks for each invariant.
+/// Whether a sweep runs this seed in liveness mode. The period is odd, so that it combines with every length.
+pub fn has_liveness_phase(seed: u64) -> bool {
+    seed.is_multiple_of(11)
+}
+
+/// The coverage table: the share of seeds in which each fault, error reason and rare event occurred, the number of
+/// history checks for each invariant, and the longest delays.
 pub fn table(results: &[LevelResult]) -> String {
     let mut text = String::new();
     let mut kind = None;
@@ -202,6 +215,15 @@ pub fn table(results: &[LevelResult]) -> String {
             let _ = write!(text, "{:>12}", level.judged[index]);
         });
         text.push('\n');
+    }
+    write_header(&mut text, "longest delay (ms)", results);
+    for (index, (name, rule, bound)) in BOUNDS.into_iter().enumerate() {
+        let _ = write!(text, "{:<26}", format!("{} {name}, of {}", rule.name(), bound / MILLI));
+        results.iter().for_each(|level| {
+            let _ = write!(text, "{:>12}", level.longest[index].0 / MILLI);
+        });
+        let seeds: Vec<String> = results.iter().map(|level| level.longest[index].1.to_string()).collect();
+        let _ = writeln!(text, "  seed {}", seeds.join(", "));
     }
     text
 }

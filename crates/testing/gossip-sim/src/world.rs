@@ -2,18 +2,24 @@
 //!
 //! The simulation processes one event at a time, on one thread, in virtual time. [`World::run`] has three phases: the
 //! load with its scheduled faults, recovery, in which every shard must reach a terminal state, and the final reads.
+//! In liveness mode, a liveness phase precedes the recovery.
 
+mod availability;
 pub mod clock;
 mod configuration;
 mod delays;
 pub mod disk;
+mod event;
 mod finish;
 mod gossip;
+mod health;
 mod inject;
+mod liveness;
 mod nemesis;
 pub mod net;
 mod node;
 mod operator;
+mod probe;
 mod process;
 mod pump;
 pub mod queue;
@@ -21,6 +27,7 @@ mod request;
 mod set_back;
 mod succession;
 mod upgrade;
+mod waits;
 mod workers;
 
 #[cfg(test)]
@@ -30,14 +37,13 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use gossip_core::consensus::{Frozen, Group, Member, Members, NodeId, SnapshotRecord, Token};
+use gossip_core::consensus::{Group, Member, Members, NodeId, SnapshotRecord};
 use gossip_core::coordination::RunId;
-use gossip_core::level::Level as Known;
 use gossip_core::mutants::Planted;
-use raft::eraftpb::Message;
 
 use crate::faults::Fault;
 use crate::faults::options::{Options, rate_fault};
+use crate::faults::permanent::LIVENESS_LOAD;
 use crate::faults::schedule::Planned;
 use crate::history::Recorder;
 use crate::invariants::model::LeaseId;
@@ -45,96 +51,24 @@ use crate::invariants::{Checked, Elections, Ledger, Logs, Rule, Violation};
 use crate::reach::{Event as Rare, RunCoverage};
 use crate::rng::{Rng, Subject};
 use crate::trace::Trace;
+use availability::Availability;
+pub use availability::BOUNDS;
 use delays::Delays;
+use event::Event;
 use finish::Finish;
+use health::Health;
+use liveness::Liveness;
 use net::Net;
 use node::{ALLOWED, Caller, Machine, empty_state};
 use operator::Replacement;
+use probe::Probe;
 use queue::{MILLI, Nanos, Queue, SECOND};
 use request::{Reply, Request};
+use waits::Waits;
 use workers::Worker;
 
 /// After all faults end, every shard must reach a terminal state within this time.
-const LIVENESS: Nanos = 40 * SECOND;
-
-/// A scheduled simulation event.
-#[derive(Debug)]
-enum Event {
-    Deliver {
-        from: usize,
-        to: usize,
-        message: Box<Message>,
-    },
-    /// A message could not be delivered.
-    Undelivered {
-        place: usize,
-        generation: u32,
-        to: NodeId,
-        snapshot: Option<bool>,
-    },
-    /// A background snapshot encoding has finished.
-    Encoded {
-        place: usize,
-        generation: u32,
-        frozen: Frozen,
-    },
-    Synced {
-        place: usize,
-        generation: u32,
-    },
-    Wake {
-        place: usize,
-        generation: u32,
-    },
-    /// A gossip packet arrives.
-    Packet {
-        to: usize,
-        packet: gossip::Packet,
-    },
-    GossipWake {
-        place: usize,
-        generation: u32,
-    },
-    /// Starts the process, if it is down.
-    Start {
-        place: usize,
-    },
-    Request {
-        place: usize,
-        caller: Caller,
-        ask: Box<Request>,
-        timeout: Nanos,
-    },
-    /// The caller of this request has timed out.
-    Cancel {
-        place: usize,
-        generation: u32,
-        token: Token,
-    },
-    Answer {
-        caller: Caller,
-        reply: Box<Reply>,
-    },
-    Step {
-        worker: usize,
-    },
-    Timeout {
-        caller: Caller,
-    },
-    /// Restarts a node with another build.
-    Install {
-        place: usize,
-        build: Known,
-    },
-    /// Takes a backup from this node.
-    Backup {
-        place: usize,
-    },
-    FaultStart(usize),
-    FaultEnd(usize),
-    Operator,
-    Finish,
-}
+const FINISH_WITHIN: Nanos = 40 * SECOND;
 
 /// A worker's index and the number of one of its steps.
 pub type Step = (usize, u32);
@@ -174,6 +108,8 @@ pub struct Stats {
     pub packets: u64,
     /// The number of scan pages that were stored but never committed.
     pub stranded: u64,
+    /// The longest delay of each kind, in the order of [`BOUNDS`].
+    pub longest: [Nanos; BOUNDS.len()],
 }
 
 /// The state of one simulation.
@@ -195,6 +131,11 @@ pub struct World {
     ledger: Rc<RefCell<Ledger>>,
     logs: Logs,
     elections: Elections,
+    health: Health,
+    availability: Availability,
+    waits: Waits,
+    probe: Probe,
+    liveness: Liveness,
     schedule: Vec<Planned>,
     /// The machine that each scheduled fault was applied to.
     fault_targets: Vec<Option<usize>>,
@@ -260,6 +201,11 @@ impl World {
         World {
             net: Net::new(&options),
             delays: Delays::new(&options),
+            health: Health::new(options.nodes),
+            availability: Availability::new(options.nodes),
+            waits: Waits::new(options.seed),
+            probe: Probe::new(options.seed),
+            liveness: Liveness::default(),
             queue: Queue::default(),
             places: (0..=options.nodes).map(|id| id.saturating_sub(1)).collect(),
             busy: options.workers - workers::scanners(&options),
@@ -314,12 +260,14 @@ impl World {
             self.queue.at(planned.at, Event::FaultStart(number));
         }
         self.plan_upgrade();
+        self.plan_liveness();
         let mut rng = Rng::stream(self.options.seed, Subject::Backup);
         self.queue.at(rng.within(0, self.options.fault_phase), Event::Backup { place: rng.index(self.options.nodes) });
         while self.violation.is_none() && !self.done {
             match self.queue.step() {
                 Some(event) => {
                     self.dispatch(event);
+                    self.check_availability();
                     self.watch_phase();
                 }
                 None => self.fail_empty_queue(),
@@ -360,6 +308,7 @@ impl World {
             terms: self.elections.count() as u64,
             packets: self.packets,
             stranded: self.stranded,
+            longest: self.availability.longest,
         }
     }
 
@@ -386,23 +335,31 @@ impl World {
             Event::Backup { place } => self.take_backup(place),
             Event::FaultStart(number) => self.start_fault(number),
             Event::FaultEnd(number) => self.end_fault(number),
+            Event::Flap { number, cut } => self.flap(number, cut),
+            Event::Liveness => self.begin_liveness(),
+            Event::Probe => self.send_probe(),
             Event::Operator => self.operate(),
             Event::Finish => self.advance_finish(),
         }
     }
 
-    /// Ends the fault phase once the workers have finished and the last fault has ended. Then enforces the liveness
-    /// bound.
+    /// Ends the fault phase once the workers have finished and the last fault has ended. Then enforces the bound
+    /// of S6.
     fn watch_phase(&mut self) {
         let now = self.queue.now();
         match &self.finish {
+            None if self.options.liveness => {
+                if now >= self.options.fault_phase + LIVENESS_LOAD {
+                    self.begin_finish();
+                }
+            }
             None => {
                 let calm = now >= self.calm_at && self.busy == 0;
                 if calm || now >= 2 * self.options.fault_phase + 4 * SECOND {
                     self.heal();
                 }
             }
-            Some(finish) if now > finish.began + LIVENESS && self.violation.is_none() => {
+            Some(finish) if now > finish.began + FINISH_WITHIN && self.violation.is_none() => {
                 let what = self.describe_stall();
                 self.fail(Violation::new(Rule::S6, what));
             }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use gossip_core::consensus::Config;
+
 use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
 use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
@@ -125,7 +127,7 @@ pub struct Options {
     pub nodes: usize,
     /// The number of workers.
     pub workers: usize,
-    /// The number of steps that each worker takes before the liveness phase.
+    /// The number of steps that each worker takes before the final phase.
     pub steps: u32,
     /// The minimum and maximum pause between a worker's steps.
     pub think: (Nanos, Nanos),
@@ -143,6 +145,8 @@ pub struct Options {
     pub eviction: Option<EvictionBy>,
     /// Whether the first workers run a distributed scan.
     pub scan: bool,
+    /// Whether a liveness phase follows the fault phase.
+    pub liveness: bool,
     /// The length of the fault phase. No scheduled fault starts later.
     pub fault_phase: Nanos,
     /// The mean time between two scheduled faults.
@@ -226,6 +230,7 @@ impl Options {
             mute: length != Length::Short && Rng::stream(seed, Subject::Mute).chance(300_000),
             eviction: draw_eviction(seed, length),
             scan: false,
+            liveness: false,
             lease_ms: (200, 200 + rng.within(1, 10) * 200),
             fault_phase,
             fault_gap: rng.within(100, 1_500) * MILLI / intensity,
@@ -235,6 +240,13 @@ impl Options {
             group: draw_group(&mut rng),
             builds: draw_builds(seed, level, length),
         }
+    }
+
+    /// The same settings in liveness mode. A1 does not cover overload, so the request limits have their default values.
+    #[must_use]
+    pub fn with_liveness(self) -> Self {
+        let Config { max_in_flight, max_waiters, .. } = Config::default();
+        Options { liveness: true, group: GroupOptions { max_in_flight, max_waiters, ..self.group }, ..self }
     }
 
     /// The same settings without some kinds of faults.
@@ -349,7 +361,8 @@ fn draw_disk(rng: &mut Rng) -> DiskOptions {
 fn draw_group(rng: &mut Rng) -> GroupOptions {
     let snapshot_entries = rng.within(20, 300);
     GroupOptions {
-        tick: 20 * MILLI,
+        // The bounds of A1 to A4 assume the default timeouts.
+        tick: Config::default().tick.as_nanos() as Nanos,
         snapshot_entries,
         keep_entries: rng.within(0, snapshot_entries / 2),
         max_in_flight: if rng.chance(100_000) { rng.within(1, 4) as usize } else { 4096 },

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::options::{Builds, Options, sane_rate, wild_rate};
+use super::permanent::{self, Failure};
 use super::triggered::{self, Triggered};
 use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
@@ -13,7 +14,7 @@ use crate::time::{MILLI, Nanos, SECOND};
 pub struct Planned {
     /// When the fault starts.
     pub at: Nanos,
-    /// The fault's duration. Instantaneous faults ignore it.
+    /// The fault's duration. Instantaneous and permanent faults ignore it.
     pub lasts: Nanos,
     /// The kind of fault.
     pub fault: Fault,
@@ -30,12 +31,25 @@ pub enum Action {
     Slow(Vec<(usize, usize)>, u64),
     /// These directed links hold their messages.
     Hold(Vec<(usize, usize)>),
+    /// These directed links alternately drop and deliver all messages.
+    Flap {
+        /// The affected links.
+        links: Vec<(usize, usize)>,
+        /// How long each cut lasts.
+        down: Nanos,
+        /// The time between two cuts.
+        up: Nanos,
+    },
+    /// Chooses a node outside the healthy majority, and then turns into another action, which does not end.
+    Permanent(Target, Failure),
     /// Waits for a trigger message, and then turns into another action.
     Triggered(Triggered),
     /// This worker cannot reach any node.
     CutWorker(usize),
     /// The sync latency is multiplied by the factor.
     SlowSync(Target, u64),
+    /// No sync completes.
+    HangDisk(Target),
     /// The next sync fails.
     FailSync(Target),
     /// Writes fail because the disk is full.
@@ -105,7 +119,8 @@ pub enum Target {
 
 impl fmt::Display for Planned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:?} for {} ms", self.fault.name(), self.action, self.lasts / MILLI)
+        write!(f, "{} {:?}", self.fault.name(), self.action)?;
+        if self.lasts > 0 { write!(f, " for {} ms", self.lasts / MILLI) } else { Ok(()) }
     }
 }
 
@@ -115,6 +130,10 @@ pub fn draw(options: &Options) -> Vec<Planned> {
     schedule.extend(draw_set_backs(options));
     schedule.extend(triggered::draw(options));
     schedule.extend(draw_missed_membership(options));
+    if options.liveness {
+        schedule.extend(triggered::draw_for_exchanges(options));
+        schedule.extend(permanent::draw(options));
+    }
     schedule
 }
 
@@ -183,6 +202,7 @@ fn weight(fault: Fault) -> u32 {
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail => 0,
         // These kinds are scheduled by their own generators.
         Fault::SetBackDisk | Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog | Fault::MissedMembership => 0,
+        Fault::HungDisk | Fault::FlappingLink | Fault::CancelRetry => 0,
         Fault::FlippedBit | Fault::KillAll => 2,
         Fault::WildRate | Fault::WorkerRate | Fault::WallJump | Fault::SlowSync | Fault::SlowLink => 4,
         Fault::CutWorker | Fault::DiskFull | Fault::FailedSync => 4,
@@ -234,6 +254,7 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => unreachable!("weight 0"),
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail | Fault::SetBackDisk => unreachable!("weight 0"),
         Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog | Fault::MissedMembership => unreachable!("weight 0"),
+        Fault::HungDisk | Fault::FlappingLink | Fault::CancelRetry => unreachable!("weight 0"),
     }
 }
 
@@ -246,7 +267,7 @@ fn draw_sides(rng: &mut Rng, n: usize, small: usize) -> Vec<bool> {
     sides
 }
 
-fn links(n: usize, cut: impl Fn(usize, usize) -> bool) -> Vec<(usize, usize)> {
+pub(super) fn links(n: usize, cut: impl Fn(usize, usize) -> bool) -> Vec<(usize, usize)> {
     (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|&(from, to)| from != to && cut(from, to)).collect()
 }
 

@@ -2,11 +2,14 @@
 //!
 //! Many protocol bugs need several faults within one round trip between two nodes. Faults at random times almost never line up like that.
 
-use raft::eraftpb::{EntryType, Message, MessageType};
+use gossip_core::consensus::raises_level;
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::Fault;
 use super::options::Options;
+use super::permanent::Failure;
 use super::schedule::{Action, Planned, Target};
+use crate::reach::Event;
 use crate::rng::{Rng, Subject};
 use crate::time::{MILLI, Nanos};
 
@@ -15,26 +18,36 @@ use crate::time::{MILLI, Nanos};
 pub enum Trigger {
     /// A follower forwards a read.
     ReadRequest,
+    /// The leader asks a follower to confirm its leadership, for a read.
+    ReadConfirmation,
     /// The leader confirms a follower's read.
     ReadResponse,
+    /// A node grants its pre-vote.
+    PreVoteGranted,
     /// A candidate requests a vote.
     VoteRequest,
     /// A node grants its vote.
     VoteGranted,
+    /// A new leader sends the first entry of its term.
+    FirstAppend,
     /// The leader sends entries.
     Append,
     /// A follower rejects entries.
     AppendRejected,
     /// The leader sends a membership change.
     MembershipChange,
+    /// The leader sends the entry that raises the cluster level.
+    LevelRaise,
     /// The leader sends a snapshot.
     Snapshot,
     /// The leader transfers leadership.
     LeaderTransfer,
+    /// The target of a transfer requests a vote.
+    TransferVoteRequest,
 }
 
 impl Trigger {
-    /// Each trigger and its weight. Reads have the highest weights, because they do not go through the Raft log.
+    /// The triggers of every mode, and their weights. Reads have the highest weights, because they do not go through the Raft log.
     const WEIGHTS: [(Trigger, u32); 9] = [
         (Trigger::ReadRequest, 35),
         (Trigger::ReadResponse, 5),
@@ -47,21 +60,60 @@ impl Trigger {
         (Trigger::LeaderTransfer, 5),
     ];
 
-    /// The trigger that this message matches, if any.
-    pub fn of(message: &Message) -> Option<Trigger> {
-        let changes_members = || message.entries.iter().any(|entry| entry.entry_type != EntryType::EntryNormal);
-        Some(match message.get_msg_type() {
-            MessageType::MsgReadIndex => Trigger::ReadRequest,
-            MessageType::MsgReadIndexResp => Trigger::ReadResponse,
-            MessageType::MsgRequestVote => Trigger::VoteRequest,
-            MessageType::MsgRequestVoteResponse if !message.reject => Trigger::VoteGranted,
-            MessageType::MsgAppend if changes_members() => Trigger::MembershipChange,
-            MessageType::MsgAppend if !message.entries.is_empty() => Trigger::Append,
-            MessageType::MsgAppendResponse if message.reject => Trigger::AppendRejected,
-            MessageType::MsgSnapshot => Trigger::Snapshot,
-            MessageType::MsgTimeoutNow => Trigger::LeaderTransfer,
-            _ => return None,
-        })
+    /// The steps of each exchange.
+    const EXCHANGES: [&[Trigger]; 6] = [
+        &[Trigger::PreVoteGranted, Trigger::VoteRequest, Trigger::VoteGranted, Trigger::FirstAppend],
+        &[Trigger::LeaderTransfer, Trigger::TransferVoteRequest],
+        &[Trigger::Snapshot],
+        &[Trigger::MembershipChange],
+        &[Trigger::LevelRaise],
+        &[Trigger::ReadRequest, Trigger::ReadConfirmation, Trigger::ReadResponse],
+    ];
+
+    /// A random step of a random exchange.
+    pub(super) fn draw_step(rng: &mut Rng) -> Trigger {
+        let steps = Trigger::EXCHANGES[rng.index(Trigger::EXCHANGES.len())];
+        steps[rng.index(steps.len())]
+    }
+
+    /// The exchange that a fault at this trigger interrupts.
+    pub fn exchange(self) -> Event {
+        match self {
+            Trigger::PreVoteGranted | Trigger::VoteRequest | Trigger::VoteGranted | Trigger::FirstAppend => {
+                Event::FaultInElection
+            }
+            Trigger::LeaderTransfer | Trigger::TransferVoteRequest => Event::FaultInTransfer,
+            Trigger::Append | Trigger::AppendRejected => Event::FaultInAppend,
+            Trigger::Snapshot => Event::FaultInSnapshot,
+            Trigger::MembershipChange => Event::FaultInMembership,
+            Trigger::LevelRaise => Event::FaultInLevelRaise,
+            Trigger::ReadRequest | Trigger::ReadConfirmation | Trigger::ReadResponse => Event::FaultInRead,
+        }
+    }
+
+    /// Whether this message is of the awaited kind.
+    pub fn matches(self, message: &Message) -> bool {
+        let is = |kind| message.get_msg_type() == kind;
+        let appends = |wanted: fn(&Entry) -> bool| is(MessageType::MsgAppend) && message.entries.iter().any(wanted);
+        let changes_members = || appends(|entry| entry.entry_type != EntryType::EntryNormal);
+        match self {
+            Trigger::ReadRequest => is(MessageType::MsgReadIndex),
+            Trigger::ReadConfirmation => is(MessageType::MsgHeartbeat) && !message.context.is_empty(),
+            Trigger::ReadResponse => is(MessageType::MsgReadIndexResp),
+            Trigger::PreVoteGranted => is(MessageType::MsgRequestPreVoteResponse) && !message.reject,
+            Trigger::VoteRequest => is(MessageType::MsgRequestVote),
+            Trigger::VoteGranted => is(MessageType::MsgRequestVoteResponse) && !message.reject,
+            Trigger::FirstAppend => appends(|entry| entry.data.is_empty()),
+            Trigger::Append => appends(|_| true) && !changes_members(),
+            Trigger::AppendRejected => is(MessageType::MsgAppendResponse) && message.reject,
+            Trigger::MembershipChange => changes_members(),
+            Trigger::LevelRaise => {
+                appends(|entry| entry.entry_type == EntryType::EntryNormal && raises_level(&entry.data))
+            }
+            Trigger::Snapshot => is(MessageType::MsgSnapshot),
+            Trigger::LeaderTransfer => is(MessageType::MsgTimeoutNow),
+            Trigger::TransferVoteRequest => is(MessageType::MsgRequestVote) && !message.context.is_empty(),
+        }
     }
 }
 
@@ -85,6 +137,8 @@ pub enum Effect {
     Pause,
     /// Kills the node's process.
     Kill,
+    /// Starts a permanent fault.
+    Permanent(Failure),
 }
 
 /// Each effect, its kind of fault, and its probability in ppm for each end.
@@ -119,6 +173,7 @@ impl Triggered {
             }
             Effect::Pause => Action::Pause(Target::Node(node)),
             Effect::Kill => Action::Kill { target: Target::Node(node), after: None },
+            Effect::Permanent(failure) => Action::Permanent(Target::Node(node), failure),
         }
     }
 }
@@ -137,31 +192,43 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
     let mut at = rng.within(0, 1_000 * MILLI);
     while at < options.fault_phase {
         let trigger = triggers[rng.index(triggers.len())];
-        for end in [End::Sender, End::Receiver] {
-            for (effect, fault, ppm) in EFFECTS {
-                // A held link should delay the response to the trigger. A process should also have time to handle the trigger
-                // first.
-                let at_once = if fault == Fault::HoldLink { 800_000 } else { 250_000 };
-                let delay = if rng.chance(at_once) { 0 } else { duration(&mut rng, MILLI, 8) };
-                // Most pauses should last longer than an election and a client's timeout.
-                let lasts = if effect == Effect::Pause {
-                    duration(&mut rng, 300 * MILLI, 3)
-                } else {
-                    duration(&mut rng, 50 * MILLI, 5)
-                };
-                if rng.chance(ppm) && options.faults.has(fault) {
-                    let action = Action::Triggered(Triggered { trigger, delay, end, effect });
-                    schedule.push(Planned { at, lasts, fault, action });
-                }
-            }
-        }
+        schedule.extend(draw_group(&mut rng, options, trigger, at));
         at += rng.within(300, 2_000) * MILLI;
     }
     schedule
 }
 
-/// A duration from `shortest` to `shortest << doublings`. Each doubling is equally likely.
-fn duration(rng: &mut Rng, shortest: Nanos, doublings: u64) -> Nanos {
-    let low = shortest << rng.below(doublings);
-    rng.within(low, 2 * low)
+/// Generates the groups that the liveness mode adds. They wait from the start, because some exchanges occur only once.
+pub(super) fn draw_for_exchanges(options: &Options) -> Vec<Planned> {
+    let mut rng = Rng::stream(options.seed, Subject::Exchanges);
+    let mut schedule = Vec::new();
+    if options.faults.has(Fault::Triggered) {
+        // The start time identifies a group.
+        for at in 0..4 {
+            let trigger = Trigger::draw_step(&mut rng);
+            schedule.extend(draw_group(&mut rng, options, trigger, at));
+        }
+    }
+    schedule
+}
+
+/// Generates the faults that one message starts.
+fn draw_group(rng: &mut Rng, options: &Options, trigger: Trigger, at: Nanos) -> Vec<Planned> {
+    let mut schedule = Vec::new();
+    for end in [End::Sender, End::Receiver] {
+        for (effect, fault, ppm) in EFFECTS {
+            // A held link should delay the response to the trigger. A process should also have time to handle the trigger
+            // first.
+            let at_once = if fault == Fault::HoldLink { 800_000 } else { 250_000 };
+            let delay = if rng.chance(at_once) { 0 } else { rng.duration(MILLI, 8) };
+            // Most pauses should last longer than an election and a client's timeout.
+            let lasts =
+                if effect == Effect::Pause { rng.duration(300 * MILLI, 3) } else { rng.duration(50 * MILLI, 5) };
+            if rng.chance(ppm) && options.faults.has(fault) {
+                let action = Action::Triggered(Triggered { trigger, delay, end, effect });
+                schedule.push(Planned { at, lasts, fault, action });
+            }
+        }
+    }
+    schedule
 }

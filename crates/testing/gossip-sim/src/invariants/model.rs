@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::Value;
-use gossip_check::service::{self, Id, Logged, Mismatch, Moment, Quotas, Response, Service};
+use gossip_check::service::{self, Expected, Id, Logged, Mismatch, Moment, Quotas, Response, Service};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::ShardView;
 use gossip_core::coordination::limits::{MAX_PAGE, OP_LOG_PER_SHARD};
@@ -100,6 +100,13 @@ impl Model {
             let over = |shard: &service::Shard| shard.lease.is_some() && shard.live(self.moment()).is_none();
             self.taken_over.contains(held) || shard.is_some_and(|shard| shard.fence == *fence && over(shard))
         })
+    }
+
+    /// Whether this acquire or claim would take effect as the next entry, at the lease clock `now`.
+    pub fn would_grant(&self, request: &service::Request, now: u64) -> bool {
+        let at = Moment { now, latest: now, assume_live: false };
+        let logged = Logged { index: 0, at, request, claimed: None, rotates_claims: Some(self.level >= 1) };
+        matches!(self.service.expected(&logged), Expected::New)
     }
 
     fn moment(&self) -> Moment {

@@ -2,6 +2,8 @@
 
 use gossip_core::time::Time;
 
+use crate::faults::Fault;
+use crate::faults::options::rate_fault;
 use crate::time::{Nanos, TRUE_RATE};
 
 /// The clocks of one machine. They keep running while its process is paused or down.
@@ -45,6 +47,11 @@ impl Clock {
     /// The rate, in clock nanoseconds per true millisecond.
     pub fn rate(&self) -> u64 {
         self.rate
+    }
+
+    /// Whether the rate is beyond the drift margin.
+    pub fn is_wild(&self) -> bool {
+        rate_fault(self.rate, Fault::NodeRate) == Some(Fault::WildRate)
     }
 
     /// Moves the wall clock by this many nanoseconds.

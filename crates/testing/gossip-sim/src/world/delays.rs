@@ -51,6 +51,10 @@ impl Delays {
         links.iter().for_each(|link| self.held.entry(*link).or_default().faults += 1);
     }
 
+    pub(super) fn is_held(&self, link: Link) -> bool {
+        self.held.contains_key(&link)
+    }
+
     pub(super) fn arm(&mut self, trigger: Trigger, number: usize) {
         self.armed.push((trigger, number));
     }
@@ -85,17 +89,17 @@ impl World {
             self.reach.fault(Fault::HoldLink);
             return link.messages.push_back(message);
         }
-        if let Some(trigger) = Trigger::of(&message) {
-            self.fire(trigger, from, to);
-        }
+        self.fire(&message, from, to);
         self.deliver(from, to, message);
     }
 
-    /// Starts the oldest group of faults that waits for this trigger.
-    fn fire(&mut self, trigger: Trigger, from: usize, to: usize) {
+    /// Starts the oldest group of faults that waits for such a message.
+    fn fire(&mut self, message: &Message, from: usize, to: usize) {
         let now = self.queue.now();
-        let Some(&(_, oldest)) = self.delays.armed.iter().find(|(awaited, _)| *awaited == trigger) else { return };
-        if now >= self.options.fault_phase {
+        let Some(&(trigger, oldest)) = self.delays.armed.iter().find(|(trigger, _)| trigger.matches(message)) else {
+            return;
+        };
+        if now >= self.options.fault_phase && !self.liveness.is_active() {
             return self.delays.armed.clear();
         }
         let armed_at = self.schedule[oldest].at;
@@ -108,6 +112,7 @@ impl World {
             self.queue.after(triggered.delay, Event::FaultStart(number));
         }
         self.reach.fault(Fault::Triggered);
+        self.met(trigger.exchange());
         self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
     }
 

@@ -51,6 +51,9 @@ pub struct Disk {
     full: bool,
     fail_next: bool,
     slowness: u64,
+    /// Whether the latest sync began while the disk was slow.
+    slow_sync: bool,
+    hung: bool,
     options: DiskOptions,
     faults: FaultSet,
     planted: Planted,
@@ -80,6 +83,8 @@ impl Disk {
             full: false,
             fail_next: false,
             slowness: 1,
+            slow_sync: false,
+            hung: false,
             options: options.disk,
             faults: options.faults,
             planted,
@@ -178,7 +183,8 @@ impl Disk {
     pub fn begin_sync(&mut self, reach: &mut RunCoverage) -> Option<Nanos> {
         let store = self.store.as_mut().filter(|store| store.syncing.is_empty() && !store.waiting.is_empty())?;
         store.syncing = std::mem::take(&mut store.waiting);
-        if self.slowness > 1 {
+        self.slow_sync = self.slowness > 1;
+        if self.slow_sync {
             reach.fault(Fault::SlowSync);
         }
         Some(self.rng.within(self.options.sync.0, self.options.sync.1) * self.slowness)
@@ -303,10 +309,27 @@ impl Disk {
         self.slowness = slowness;
     }
 
+    /// Keeps every sync from completing.
+    pub fn hang(&mut self) {
+        self.hung = true;
+    }
+
+    /// Whether syncs cannot complete.
+    pub fn is_hung(&self) -> bool {
+        self.hung
+    }
+
+    /// Whether the disk has no fault, and no slow sync is still in progress.
+    pub fn is_healthy(&self) -> bool {
+        let is_delayed = self.slow_sync && self.store.as_ref().is_some_and(|store| !store.syncing.is_empty());
+        self.slowness == 1 && !(is_delayed || self.hung || self.full || self.damaged)
+    }
+
     /// Ends all disk faults. Corrupt data stays corrupt.
     pub fn heal(&mut self) {
         self.set_full(false);
         self.fail_next = false;
         self.slowness = 1;
+        self.hung = false;
     }
 }

@@ -7,6 +7,7 @@ use gossip_core::coordination::{Op, Query, RunId, RunStatus, ShardStatus, View};
 
 use gossip_core::coordination::answer::RunSummary;
 
+use super::liveness::Liveness;
 use super::queue::{MILLI, Nanos, SECOND};
 use super::request::{Failure, Reply, Request};
 use super::workers::{Draft, ask_of, is_recorded_run};
@@ -33,6 +34,12 @@ pub(super) struct Finish {
     open: VecDeque<RunSummary>,
     /// All recorded runs.
     recorded_runs: Vec<RunId>,
+}
+
+impl Finish {
+    fn new(began: Nanos) -> Self {
+        Finish { began, stage: Stage::ListRuns, heard: None, open: VecDeque::new(), recorded_runs: Vec::new() }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -65,19 +72,16 @@ impl World {
         self.finish_upgrade();
         self.trace.line(now, || "HEAL".to_owned());
         self.history.nemesis(now, "heal", Value::Nil);
-        let stage = Stage::ListRuns;
-        self.finish = Some(Finish { began: now, stage, heard: None, open: VecDeque::new(), recorded_runs: Vec::new() });
-        self.net.heal();
-        self.release_all();
-        for place in 0..self.machines.len() {
-            self.machines[place].disk.heal();
-            if let Some(process) = &mut self.machines[place].process {
-                process.outputs_until_crash = None;
-            }
-            self.resume(place);
-            self.start(place);
-        }
-        (0..self.workers.len()).for_each(|worker| self.resume_worker(worker));
+        self.liveness = Liveness::default();
+        self.finish = Some(Finish::new(now));
+        self.end_all_faults();
+        self.queue.after(MILLI, Event::Finish);
+    }
+
+    /// Starts to finish the shards while the permanent faults last. They are healed once every run has ended.
+    pub(super) fn begin_finish(&mut self) {
+        self.trace.line(self.queue.now(), || "FINISH without healing".to_owned());
+        self.finish = Some(Finish::new(self.queue.now()));
         self.queue.after(MILLI, Event::Finish);
     }
 
@@ -92,6 +96,10 @@ impl World {
     /// Describes what the final phase is still waiting for.
     pub(super) fn describe_stall(&self) -> String {
         let stage = self.finish.as_ref().map(|finish| format!("{:?}, open {:?}", finish.stage, finish.open));
+        format!("the run did not finish: {}; {}", stage.unwrap_or_default(), self.describe_nodes())
+    }
+
+    pub(super) fn describe_nodes(&self) -> String {
         let nodes: Vec<String> = self
             .machines
             .iter()
@@ -100,7 +108,7 @@ impl World {
                 None => format!("{}: down", m.name),
             })
             .collect();
-        format!("the run did not finish: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
+        nodes.join("; ")
     }
 
     /// Starts the operator's next operation.
@@ -182,6 +190,12 @@ impl World {
             false => (Stage::Drive, 0),
             // A scanner may be about to create its run.
             true if scanning => (Stage::ListRuns, POLL_INTERVAL),
+            true if self.liveness.is_active() => {
+                if self.liveness.has_faults() {
+                    self.met(Rare::MajorityFinished);
+                }
+                return self.heal();
+            }
             true => (Stage::Settle, 0),
         };
         finish.stage = stage;

@@ -10,8 +10,13 @@ use crate::faults::schedule::{Action, Target};
 
 impl World {
     pub(super) fn start_fault(&mut self, number: usize) {
-        if self.finish.is_some() {
+        let is_late = self.liveness.is_active() && self.schedule[number].at <= self.options.fault_phase;
+        if self.finish.is_some() || is_late {
             return;
+        }
+        if let Action::Permanent(target, failure) = self.schedule[number].action {
+            let place = self.admit_to_minority(number, target, failure);
+            self.schedule[number].action = failure.action(place, &self.options);
         }
         let planned = self.schedule[number].clone();
         let now = self.queue.now();
@@ -29,6 +34,10 @@ impl World {
             }
             Action::Hold(links) => {
                 self.delays.hold(links);
+                true
+            }
+            Action::Flap { .. } => {
+                self.flap(number, true);
                 true
             }
             Action::Triggered(triggered) => return self.delays.arm(triggered.trigger, number),
@@ -84,6 +93,7 @@ impl World {
     fn target_node(&self, action: &Action) -> Option<usize> {
         let target = match action {
             Action::SlowSync(target, _)
+            | Action::HangDisk(target)
             | Action::FailSync(target)
             | Action::FillDisk(target)
             | Action::FlipBit(target)
@@ -99,11 +109,12 @@ impl World {
         }
     }
 
-    fn start_machine_fault(&mut self, place: usize, action: &Action) -> bool {
+    pub(super) fn start_machine_fault(&mut self, place: usize, action: &Action) -> bool {
         let now = self.queue.now();
         let is_running = self.machines[place].process.is_some();
         match action {
             Action::SlowSync(_, slowness) => self.machines[place].disk.set_slowness(*slowness),
+            Action::HangDisk(_) => self.machines[place].disk.hang(),
             Action::FailSync(_) => self.machines[place].disk.fail_next_sync(),
             Action::FillDisk(_) => self.machines[place].disk.set_full(true),
             Action::FlipBit(_) => return self.flip_bit(place),
@@ -158,7 +169,7 @@ impl World {
     pub(super) fn end_fault(&mut self, number: usize) {
         let planned = self.schedule[number].clone();
         let now = self.queue.now();
-        if self.finish.is_some() {
+        if self.finish.is_some() || self.liveness.is_active() {
             return;
         }
         let place = self.fault_targets[number];
@@ -189,6 +200,21 @@ impl World {
         }
         self.trace.line(now, || format!("END   #{number} {}{}", planned.fault.name(), describe_target(place)));
         self.record_fault_end(&planned);
+    }
+
+    /// Ends every fault of the network, the disks and the processes. Clocks keep their rates.
+    pub(super) fn end_all_faults(&mut self) {
+        self.net.heal();
+        self.release_all();
+        for place in 0..self.machines.len() {
+            self.machines[place].disk.heal();
+            if let Some(process) = &mut self.machines[place].process {
+                process.outputs_until_crash = None;
+            }
+            self.resume(place);
+            self.start(place);
+        }
+        (0..self.workers.len()).for_each(|worker| self.resume_worker(worker));
     }
 
     /// Asks the leader to transfer leadership to the node with this index.

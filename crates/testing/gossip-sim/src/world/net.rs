@@ -119,6 +119,16 @@ impl Net {
         }
     }
 
+    /// Whether this directed link drops all messages.
+    pub fn is_cut(&self, from: usize, to: usize) -> bool {
+        !self.links[from * self.nodes + to].cuts.is_empty()
+    }
+
+    /// Whether this directed link has more than its usual latency.
+    pub fn is_slow(&self, from: usize, to: usize) -> bool {
+        self.links[from * self.nodes + to].slowness > 1
+    }
+
     /// Sets the factor on the latency of these links.
     pub fn slow(&mut self, links: &[(usize, usize)], slowness: u64) {
         links.iter().for_each(|&(from, to)| self.link(from, to).slowness = slowness);

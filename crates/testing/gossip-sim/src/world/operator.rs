@@ -46,11 +46,19 @@ impl World {
             let machine = &self.machines[other];
             machine.is_up() && !machine.retired && !machine.disk.is_damaged() && !machine.set_back
         });
-        if self.replacement.is_some() || !others_healthy || self.leader().is_none() {
+        if self.replacement.is_some() || !others_healthy || self.leader().is_none() || self.liveness.has_faults() {
             return false;
         }
         self.replace(place);
         true
+    }
+
+    /// Whether this machine's node has lost data, or is being replaced.
+    pub(super) fn needs_replacement(&self, place: usize) -> bool {
+        let machine = &self.machines[place];
+        machine.disk.is_damaged()
+            || machine.set_back
+            || self.replacement.is_some_and(|replacement| replacement.is_of(place))
     }
 
     /// Begins a replacement.

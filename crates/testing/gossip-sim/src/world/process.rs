@@ -22,7 +22,7 @@ impl World {
     pub(super) fn start(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
-        if machine.process.is_some() || machine.retired || machine.disk.is_full() {
+        if machine.process.is_some() || machine.retired || machine.disk.is_full() || self.liveness.has_crashed(place) {
             return;
         }
         let (recovered, checked) = match machine.disk.recover() {

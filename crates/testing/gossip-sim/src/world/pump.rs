@@ -19,6 +19,9 @@ use std::time::Duration;
 /// The number of inputs that are queued for a paused process. Further ones are dropped.
 const BACKLOG: usize = 4096;
 
+/// How often a sync on a hung disk checks whether it can complete.
+const HUNG_SYNC_POLL: Nanos = 50 * MILLI;
+
 impl World {
     /// Passes one input to a machine's process, if it has one.
     pub(super) fn input(&mut self, place: usize, input: Input<CheckedStateMachine>) {
@@ -105,6 +108,7 @@ impl World {
                 self.met(Rare::LeaderChange);
             }
         }
+        self.cancel_some_retries(place);
         self.sync(place);
         self.plan_wake(place);
     }
@@ -144,6 +148,10 @@ impl World {
     pub(super) fn synced(&mut self, place: usize, generation: u32) {
         let machine = &mut self.machines[place];
         let Some(process) = machine.process.as_ref().filter(|_| machine.generation == generation) else { return };
+        if machine.disk.is_hung() {
+            self.reach.fault(Fault::HungDisk);
+            return self.queue.after(HUNG_SYNC_POLL, Event::Synced { place, generation });
+        }
         match machine.disk.end_sync(process.group.level(), &mut self.reach) {
             Ok(Ticket(durable)) => {
                 let checked = machine.disk.check_after_sync();
@@ -302,6 +310,7 @@ impl World {
                 if let Some(rejection) = self.edge(&command).filter(|_| !unchecked) {
                     return self.reply(caller, Reply::Applied(Err(rejection), None));
                 }
+                self.begin_wait(place, token, &command, wait);
                 Input::Submit { token, command, wait: Duration::from_nanos(wait) }
             }
             Request::Query { query, stale } => {
@@ -343,6 +352,8 @@ impl World {
         if matches!(reply, Reply::Changed) && self.transfers.contains(&caller.attempt) {
             self.reach.fault(Fault::TransferLeader);
         }
+        self.end_wait(token, &reply);
+        self.note_probe_response(caller, &reply);
         self.trace.mark(self.queue.now(), 0x600 | place as u64 | token.0 << 16);
         self.reply(caller, reply);
     }

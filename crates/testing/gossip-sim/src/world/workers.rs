@@ -4,6 +4,7 @@
 //! retries with the same op id after a lost response. An operation is indefinite if any of its attempts was.
 
 mod choice;
+mod contention;
 mod eviction;
 mod learn;
 mod limits;
@@ -34,6 +35,7 @@ use crate::history;
 use crate::reach::Event as Rare;
 use crate::rng::{Rng, Subject};
 
+pub(super) use contention::contended_run_setup;
 use eviction::Eviction;
 pub(super) use learn::Directory;
 pub(super) use recorded::is_recorded_run;
@@ -231,7 +233,8 @@ impl Worker {
 
 /// The tenant of a run. Unrecorded runs have their own tenant, because deleting them raises the fences of later shards.
 fn tenant_of(run: &RunId) -> TenantId {
-    let name = if is_recorded_run(run) { "main" } else { "side" };
+    let unrecorded = if contention::is_contended(run) { "contention" } else { "side" };
+    let name = if is_recorded_run(run) { "main" } else { unrecorded };
     TenantId::parse("tenant", name).expect("a valid name")
 }
 
@@ -245,6 +248,7 @@ impl World {
     pub(super) fn step(&mut self, place: usize) {
         let now = self.queue.now();
         let scans = self.is_scanner(place);
+        let contends = !scans && self.is_contender(place);
         let over = now >= self.options.fault_phase.saturating_mul(2) || self.finish.is_some() || self.is_long_over(now);
         let worker = &mut self.workers[place];
         if let Some(late) = &mut worker.stopped {
@@ -253,7 +257,7 @@ impl World {
         if worker.call.is_some() {
             return;
         }
-        if !scans && (worker.steps == 0 || over) {
+        if !scans && !contends && (worker.steps == 0 || over) {
             return self.retire_worker(place);
         }
         worker.steps = worker.steps.saturating_sub(1);
@@ -261,7 +265,8 @@ impl World {
         worker.taken += 1;
         // Each step has its own random stream, so omitting one does not change the others.
         worker.rng = Rng::stream(self.options.seed, Subject::Step(place as u32, step.1));
-        match self.choose(place).filter(|_| !self.skipped.contains(&step)) {
+        let draft = if contends { self.contend(place) } else { self.choose(place) };
+        match draft.filter(|_| !self.skipped.contains(&step)) {
             Some(draft) => {
                 self.begun.push(step);
                 self.begin(place, draft);

@@ -52,7 +52,8 @@ const ALL: &[Row] = &[
     (M::LeaseClockRestarts, CommonFaults, &["S1", "lease-clock"]),
     (M::WallClockLease, CommonFaults, &["S1", "S6"]),
     (M::AckBeforeCommit, NoFaults, &["applied-prefix"]),
-    (M::WaiterGrantedUnasked, NoFaults, &["applied-prefix"]),
+    // A waiter that is rejected again gets its response before the end of its wait.
+    (M::WaiterGrantedUnasked, NoFaults, &["A3", "applied-prefix"]),
     (M::AckBeforeSync, CommonFaults, &["applied-prefix", "stopped"]),
     (M::RestartDropsTail, CommonFaults, &["applied-prefix", "stopped"]),
     (M::RecoverySeesAHole, CommonFaults, &["stopped"]),
@@ -168,6 +169,41 @@ fn every_planted_bug_is_caught_by_its_rule() {
 #[test]
 fn history_checker_alone_catches_client_visible_bugs() {
     check(BLIND, true);
+}
+
+/// The bugs that only stall the service, each with the guarantee that it violates.
+const STALLS: [(Mutant, Rule); 7] = [
+    (M::SlowLeaderStays, Rule::A1),
+    (M::FollowerAbandoned, Rule::A2),
+    (M::CancelBlocksQueue, Rule::A3),
+    (M::ReleaseWakesNoWaiter, Rule::A3),
+    (M::WaitEndsLate, Rule::A3),
+    (M::WaitEndsEarly, Rule::A3),
+    (M::ReadyWhileBehind, Rule::A4),
+];
+
+/// The first short run in liveness mode that fails with this bug.
+fn first_stall(mutant: Mutant) -> (Plan, Violation) {
+    let failing = (1..=300).find_map(|seed| {
+        let plan = Plan {
+            liveness: true,
+            judged: false,
+            planted: mutant.into(),
+            ..Plan::new(seed, CommonFaults, Length::Short)
+        };
+        run(&plan).violation.map(|violation| (plan, violation))
+    });
+    failing.unwrap_or_else(|| panic!("{} is missed", mutant.name()))
+}
+
+#[test]
+fn every_stall_is_caught_by_its_guarantee() {
+    for (mutant, rule) in STALLS {
+        let (plan, violation) = first_stall(mutant);
+        assert_eq!(violation.rule, rule, "{plan}: {violation}");
+        assert!(plan.to_string().contains(" --liveness "), "{plan}");
+        assert_eq!(run(&Plan { planted: Planted::NONE, ..plan }).violation, None, "{}", mutant.name());
+    }
 }
 
 /// The first violation within `seeds` seeds, without the history checker.

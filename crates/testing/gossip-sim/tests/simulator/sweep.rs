@@ -4,16 +4,22 @@ use gossip_sim::faults::Fault;
 use gossip_sim::faults::options::Level;
 use gossip_sim::reach::RunCoverage;
 use gossip_sim::run::Plan;
-use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, mixed, sweep, verdict};
+use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, has_liveness_phase, mixed, sweep, verdict};
 
 fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
-    let result = sweep(level, 1, Limit::Seeds(seeds), |seed| Plan::new(seed, level, mixed(seed)));
+    let plan = |seed| Plan { liveness: has_liveness_phase(seed), ..Plan::new(seed, level, mixed(seed)) };
+    let result = sweep(level, 1, Limit::Seeds(seeds), plan);
     let failures: Vec<String> = result.failures.iter().map(|(plan, what)| format!("{plan}: {what}")).collect();
     assert!(failures.is_empty(), "{} of {seeds} seeds failed:\n{}", result.failed, failures.join("\n"));
     assert_eq!(result.seeds, seeds);
     assert!(result.applies > 100 * seeds, "only {} applies were checked", result.applies);
     assert_eq!(result.coverage.foreign(level), Vec::<&str>::new(), "faults that level {level} excludes");
     assert_eq!(result.unjudged(), Vec::<&str>::new(), "invariants were never checked: {:?}", result.judged);
+    assert!(
+        result.longest.iter().take(3).all(|(delay, _)| *delay > 0),
+        "a delay was never measured: {:?}",
+        result.longest
+    );
     result
 }
 

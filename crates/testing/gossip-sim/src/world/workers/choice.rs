@@ -170,7 +170,7 @@ impl World {
 
 impl Worker {
     /// Drops the leases that have expired on the worker's clock.
-    fn drop_expired(&mut self, now: Nanos) {
+    pub(super) fn drop_expired(&mut self, now: Nanos) {
         let own = self.clock.read(now);
         let over: Vec<LeaseRef> =
             self.held.iter().filter(|lease| lease.believed_until <= own).map(|lease| lease.token.clone()).collect();

@@ -7,6 +7,7 @@ use gossip_core::coordination::{Answer, Command, Key, LeaseRef, Op, Range, RunId
 use gossip_core::mutants::Mutant;
 use gossip_core::time::Time;
 
+use super::contention::is_contended;
 use super::{Failure, Lease, Sent, Worker, is_recorded_run, lease_of};
 use crate::faults::options::Options;
 use crate::reach::Event as Rare;
@@ -207,7 +208,10 @@ impl World {
     fn granted(&mut self, place: usize, command: &Command, grant: &Grant, first: Time) -> Nanos {
         let now = self.queue.now();
         let (Op::Acquire { lease_ms, .. } | Op::Claim { lease_ms, .. }) = &command.op else { return 0 };
-        self.directory.add(&command.run, &grant.shard);
+        // Other workers would complete the contended shards.
+        if !is_contended(&command.run) {
+            self.directory.add(&command.run, &grant.shard);
+        }
         let worker = &mut self.workers[place];
         let believed_until = first + believed(*lease_ms);
         let (run, token) = lease_of(&command.run, &grant.shard, &grant.worker, grant.fence);

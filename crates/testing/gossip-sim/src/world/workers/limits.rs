@@ -3,6 +3,7 @@
 //! These requests occur in only some seeds. A separate random stream picks those seeds, so the others are unaffected.
 
 use gossip_core::coordination::{Answer, Op, Rejection};
+use gossip_core::level::Level;
 
 use super::Draft;
 use crate::faults::options::Builds;
@@ -54,7 +55,10 @@ impl World {
     /// Whether a limit may have caused this failure. The final phase then removes the limit, so that the run can finish.
     /// If the leader's clock is slow, a queued request times out before it is rejected, and its last retry may reach a follower.
     pub(in crate::world) fn may_be_limited(&self, failure: Failure) -> bool {
-        (failure.reason == "LEASE_HELD" || failure.elsewhere) && self.uses_limits()
+        // A permanent fault keeps the cluster level from rising, so the request might never be accepted.
+        let mut processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        let is_possible = !self.liveness.is_active() || processes.any(|process| process.group.level() == Level::NEWEST);
+        (failure.reason == "LEASE_HELD" || failure.elsewhere) && self.uses_limits() && is_possible
     }
 
     /// Records coverage of limits and skips.

@@ -14,7 +14,7 @@ pub(super) fn command(rng: &mut Rng, run: &RunId, op: Op) -> Command {
     Command { tenant: tenant_of(run), run: run.clone(), op_id: OpId(rng.wide()), op }
 }
 
-fn spec(name: &str, range: Range) -> ShardSpec {
+pub(super) fn spec(name: &str, range: Range) -> ShardSpec {
     let shard = ShardId::parse_root("shard", name).expect("a valid name");
     ShardSpec { shard, range, metadata: Vec::new() }
 }
