@@ -101,7 +101,10 @@ impl<M: StateMachine> Group<M> {
             }
             Some(transfer_at + election_timeout)
         } else {
-            write.first.filter(|_| self.may_be_replaceable(done)).map(|ahead| hangs_at(ahead, election_timeout))
+            write
+                .first
+                .filter(|_| self.may_be_replaceable(done, election_timeout))
+                .map(|ahead| hangs_at(ahead, election_timeout))
         };
         let begins = silent_at.is_some_and(|at| now >= at) && rules::transfers_when_slow(self.planted);
         write.silence = write.silence.map(|ticks| ticks + 1).or(begins.then_some(0));
@@ -135,8 +138,12 @@ impl<M: StateMachine> Group<M> {
         self.conf_state.voters.iter().copied().filter(|id| *id != self.id)
     }
 
+    /// Entries of earlier terms do not count, because they cannot be committed on their own.
     fn has_more_than(&self, id: NodeId, index: u64) -> bool {
-        self.raft.raft.prs().get(id).is_some_and(|progress| progress.matched > index)
+        let raft = &self.raft.raft;
+        raft.prs()
+            .get(id)
+            .is_some_and(|progress| progress.matched > index && raft.raft_log.match_term(progress.matched, raft.term))
     }
 
     /// Whether this follower's disk delays the entry after `done`: it responds, but does not have that entry.
@@ -144,9 +151,11 @@ impl<M: StateMachine> Group<M> {
         self.has_responded_within(id, self.contact_timeout()) && !self.has_more_than(id, done)
     }
 
-    /// Whether the followers may have a majority with faster disks.
-    fn may_be_replaceable(&self, done: u64) -> bool {
-        2 * self.other_voters().filter(|id| !self.delays(*id, done)).count() > self.conf_state.voters.len()
+    /// Whether the followers may have a majority with faster disks. A leader without a quorum steps down anyway.
+    fn may_be_replaceable(&self, done: u64, election_timeout: Duration) -> bool {
+        let responding = self.other_voters().filter(|id| self.has_responded_within(*id, election_timeout / 2)).count();
+        let faster = self.other_voters().filter(|id| !self.delays(*id, done)).count();
+        2 * faster.min(responding + 1) > self.conf_state.voters.len()
     }
 
     /// The pending write, while the leader does not send because of it.
