@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use crate::faults::Fault;
 use crate::faults::options::Level;
+use crate::faults::triggered::Trigger;
 
 macro_rules! events {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
@@ -87,6 +88,23 @@ events! {
     FaultInRead = "fault-in-read",
     /// A majority ended every run while the other nodes had permanent faults.
     MajorityFinished = "majority-finished",
+}
+
+impl Event {
+    /// The event for a fault that starts at this trigger.
+    pub fn fault_at(trigger: Trigger) -> Event {
+        match trigger {
+            Trigger::PreVoteGranted | Trigger::VoteRequest | Trigger::VoteGranted | Trigger::FirstAppend => {
+                Event::FaultInElection
+            }
+            Trigger::LeaderTransfer | Trigger::TransferVoteRequest => Event::FaultInTransfer,
+            Trigger::Append | Trigger::AppendRejected => Event::FaultInAppend,
+            Trigger::Snapshot => Event::FaultInSnapshot,
+            Trigger::MembershipChange => Event::FaultInMembership,
+            Trigger::LevelRaise => Event::FaultInLevelRaise,
+            Trigger::ReadRequest | Trigger::ReadConfirmation | Trigger::ReadResponse => Event::FaultInRead,
+        }
+    }
 }
 
 /// The error reasons that a sweep must reach. A reason added to the error table is included unless [`NOT_SIMULATED`] lists it.

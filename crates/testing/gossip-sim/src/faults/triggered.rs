@@ -9,7 +9,6 @@ use super::Fault;
 use super::options::Options;
 use super::permanent::Failure;
 use super::schedule::{Action, Planned, Target};
-use crate::reach::Event;
 use crate::rng::{Rng, Subject};
 use crate::time::{MILLI, Nanos};
 
@@ -74,21 +73,6 @@ impl Trigger {
     pub(super) fn draw_step(rng: &mut Rng) -> Trigger {
         let steps = Trigger::EXCHANGES[rng.index(Trigger::EXCHANGES.len())];
         steps[rng.index(steps.len())]
-    }
-
-    /// The exchange that a fault at this trigger interrupts.
-    pub fn exchange(self) -> Event {
-        match self {
-            Trigger::PreVoteGranted | Trigger::VoteRequest | Trigger::VoteGranted | Trigger::FirstAppend => {
-                Event::FaultInElection
-            }
-            Trigger::LeaderTransfer | Trigger::TransferVoteRequest => Event::FaultInTransfer,
-            Trigger::Append | Trigger::AppendRejected => Event::FaultInAppend,
-            Trigger::Snapshot => Event::FaultInSnapshot,
-            Trigger::MembershipChange => Event::FaultInMembership,
-            Trigger::LevelRaise => Event::FaultInLevelRaise,
-            Trigger::ReadRequest | Trigger::ReadConfirmation | Trigger::ReadResponse => Event::FaultInRead,
-        }
     }
 
     /// Whether this message is of the awaited kind.

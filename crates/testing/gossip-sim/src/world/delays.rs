@@ -12,6 +12,7 @@ use crate::faults::options::Options;
 use crate::faults::schedule::Action;
 use crate::faults::triggered::Trigger;
 use crate::invariants::CheckedStateMachine;
+use crate::reach::Event as Rare;
 use crate::rng::{Rng, Subject};
 
 /// The time before a paused node resumes during which workers prefer to send it their reads.
@@ -112,7 +113,7 @@ impl World {
             self.queue.after(triggered.delay, Event::FaultStart(number));
         }
         self.reach.fault(Fault::Triggered);
-        self.met(trigger.exchange());
+        self.met(Rare::fault_at(trigger));
         self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
     }
 
