@@ -57,7 +57,7 @@ pub struct Caller {
     duplicate: Client,
     /// A client with default options, which waits long enough for a commit on slow disks. It resends one call at a time,
     /// because its many retries would otherwise overload the nodes during an outage.
-    patient: Arc<tokio::sync::Mutex<Client>>,
+    resender: Arc<tokio::sync::Mutex<Client>>,
     endpoints: Vec<String>,
     recorder: Recorder,
     process: i64,
@@ -84,7 +84,7 @@ impl Caller {
         Ok(Caller {
             client: Client::lazy_tls(endpoints.clone(), options.clone(), tls.clone())?,
             duplicate: Client::lazy_tls(rotated, options, tls.clone())?,
-            patient: Arc::new(tokio::sync::Mutex::new(Client::lazy_tls(endpoints.clone(), Options::default(), tls)?)),
+            resender: Arc::new(tokio::sync::Mutex::new(Client::lazy_tls(endpoints.clone(), Options::default(), tls)?)),
             endpoints,
             recorder,
             process,
@@ -209,14 +209,14 @@ impl Caller {
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let (client, patient) = (self.duplicate.clone(), Arc::clone(&self.patient));
+        let (client, resender) = (self.duplicate.clone(), Arc::clone(&self.resender));
         let recorder = self.recorder.clone();
         let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             for _ in 0..MAX_RETRIES {
                 let call = invoke(duplicates.process());
-                let patient = patient.try_lock();
-                if note(&recorder, call, with_place(request(patient.as_deref().unwrap_or(&client).clone())).await) {
+                let resender = resender.try_lock();
+                if note(&recorder, call, with_place(request(resender.as_deref().unwrap_or(&client).clone())).await) {
                     return;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
