@@ -113,8 +113,13 @@ impl Round<'_> {
         }
     }
 
-    async fn queue(&self, worker: &str, wait: Duration) -> Result<Grant, Error> {
-        self.take(&self.waiter, worker, SHORT_LEASE, wait).await
+    /// `None` if the call hangs long after its wait.
+    async fn queue(&self, worker: &str, wait: Duration) -> Option<Result<Grant, Error>> {
+        timeout(wait + MAX_WAIT, self.take(&self.waiter, worker, SHORT_LEASE, wait)).await.ok()
+    }
+
+    async fn is_granted(&self) -> bool {
+        matches!(self.queue("waiter", MAX_WAIT).await, Some(Ok(_)))
     }
 
     async fn hold(&self, lease: Duration) -> Result<Grant, Error> {
@@ -128,7 +133,7 @@ impl Round<'_> {
     async fn expiry(&self) -> Outcome {
         self.hold(SHORT_LEASE).await?;
         let due = self.after(SHORT_LEASE);
-        Ok((due, self.queue("waiter", MAX_WAIT).await.is_ok()))
+        Ok((due, self.is_granted().await))
     }
 
     /// The first of two callers in the queue is cancelled at about the time of the release. It may still get the lease.
@@ -153,7 +158,7 @@ impl Round<'_> {
         };
         let waiter = async {
             sleep(QUEUEING).await;
-            Ok(self.queue("waiter", MAX_WAIT).await.is_ok())
+            Ok(self.is_granted().await)
         };
         tokio::try_join!(release, waiter)
     }
@@ -161,7 +166,7 @@ impl Round<'_> {
     async fn timeout(&self, wait: Duration) -> Outcome {
         self.hold(LONG_LEASE).await?;
         let due = self.after(wait);
-        let refusal = self.queue("waiter", wait).await.err().map(|error| error.kind());
+        let refusal = self.queue("waiter", wait).await.and_then(Result::err).map(|error| error.kind());
         Ok((due, matches!(refusal, Some(Reason::LeaseHeld | Reason::NoShardFree))))
     }
 
