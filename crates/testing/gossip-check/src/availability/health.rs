@@ -51,6 +51,11 @@ impl<'a> Health<'a> {
         &probes[probes.partition_point(|probe| probe.call.time() < span.to)..]
     }
 
+    /// Whether no node had a fault between these times.
+    pub(crate) fn is_undisturbed(&self, from: i64, to: i64) -> bool {
+        !self.spans.iter().any(|span| impairs(span) && span.overlaps(from, to))
+    }
+
     /// The highest log index that was acknowledged at this time.
     pub(crate) fn committed(&self, time: i64) -> i64 {
         self.committed[..self.committed.partition_point(|(at, _)| *at <= time)].last().map_or(0, |(_, index)| *index)

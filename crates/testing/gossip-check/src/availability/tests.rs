@@ -239,8 +239,38 @@ fn a_kind_of_wait_that_never_succeeds_makes_the_verdict_unknown() {
     assert_eq!(verdict.validity, Validity::Unknown);
     assert_eq!(
         verdict.check(Invariant::A3).unwrap().note.as_deref(),
-        Some("no wait for a change or a timeout succeeded")
+        Some("waits for a change or a timeout are missing or keep failing")
     );
+}
+
+#[test]
+fn waits_that_keep_failing_without_a_fault_make_the_verdict_unknown() {
+    let validity = |history| {
+        let good = ["shard", "change", "timeout"]
+            .into_iter()
+            .fold(history, |history, kind| wait(history, kind, (10, 20), true));
+        let fail = |history: History, at| history.call("wait", (at, at + 1), ":value {:for :shard}", ":type :fail");
+        (2_000..2_005).fold(good, fail).verdict(3, &[]).check(Invariant::A3).unwrap().validity
+    };
+    assert_eq!([History::default(), with(KILL_ONE)].map(validity), [Validity::Unknown, Validity::True]);
+}
+
+#[test]
+fn a_history_alone_lists_availability_as_not_checked() {
+    let ops = read_str(&wait(History::default(), "shard", (10, 9_000), false).0.join("\n")).unwrap();
+    let verdict = judge(&ops, &Options::default()).unwrap();
+    assert!(verdict.check(Invariant::A3).unwrap().note.as_ref().unwrap().contains("`analyze`"));
+}
+
+#[test]
+fn a_node_must_become_ready_once_no_node_has_a_fault() {
+    let fails = |history, to| {
+        (2_000..=to).step_by(500).fold(history, |history, at| report(history, at, 0, false)).fails(Invariant::A2, 3)
+    };
+    assert_eq!([7_000, 7_500].map(|to| fails(History::default(), to)), [false, true]);
+    assert!(!fails(report(History::default(), 4_100, 0, true), 9_000));
+    let restart = || with(KILL_ONE).nemesis(4_100, "start");
+    assert_eq!([9_500, 10_000].map(|to| fails(restart(), to)), [false, true]);
 }
 
 fn report(history: History, at: i64, applied: i64, ready: bool) -> History {

@@ -15,7 +15,7 @@ const PROCESS: &[u8] = b":process";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Fields that must be integers. Otherwise a malformed value would count as omitted, and pass every check.
-const NUMBERS: [&str; 7] = ["fence", "granted", "deadline", "believed-until", "entered", "left", "applied"];
+const NUMBERS: [&str; 8] = ["fence", "granted", "deadline", "believed-until", "entered", "left", "applied", "due"];
 
 /// The size limit for one op. A longer one means that the file is not a history.
 const MAX_OP_BYTES: usize = 64 << 20;

@@ -3,6 +3,7 @@
 //! The time counts only while no link is cut, no node is removed, and a majority is free of faults. It is extended by the
 //! measured stall of the machine. A violation needs a probe that began after the bound and found the node silent, behind or
 //! without a leader. A node that was removed is exempt, because it must first receive all data.
+//! While no node has a fault, none may stay unready for longer than the bound.
 //!
 //! A slow disk does not stop the time. The bound grows by what the node's own disk and those of the fastest majority cost.
 
@@ -10,8 +11,8 @@ use crate::availability::health::{Health, disables, impairs, majorities};
 use crate::facts::Facts;
 use crate::faults::Effect;
 use crate::faults::spans::Span;
-use crate::findings::Tally;
-use crate::history::seconds;
+use crate::findings::{Tally, Violation};
+use crate::history::{Call, Value, seconds};
 
 /// In nanoseconds.
 pub(super) const BOUND: i64 = 5_000_000_000;
@@ -63,7 +64,37 @@ pub(crate) fn check(
             break;
         }
     }
+    for node in nodes {
+        tally.violations.extend(stays_unready(facts, node, health, stall));
+    }
     tally
+}
+
+/// The first time at which this node had reported for longer than the bound that it is not ready, although no node had a fault.
+fn stays_unready(
+    facts: &Facts<'_>,
+    node: &str,
+    health: &Health<'_>,
+    stall: &dyn Fn(i64, i64) -> i64,
+) -> Option<Violation> {
+    let is_own = |call: &&Call<'_>| call.f() == "publish" && call.output("node").and_then(Value::name) == Some(node);
+    let mut first: Option<&Call<'_>> = None;
+    for report in facts.calls.iter().filter(is_own).filter(|call| call.ok()) {
+        if report.output("ready").is_none_or(|ready| *ready == Value::Bool(true)) {
+            first = None;
+            continue;
+        }
+        first.take_if(|first| !health.is_undisturbed(first.time(), report.time()));
+        let since = first.get_or_insert(report);
+        let (lasted, bound) = (report.time().saturating_sub(since.time()), BOUND + stall(since.time(), report.time()));
+        if lasted > bound {
+            let (lasted, bound) = (seconds(lasted), seconds(bound));
+            let message =
+                format!("node {node} has not been ready for {lasted} (bound {bound}), although no node has a fault");
+            return Some(facts.violation(message, [since.end(), report.end()]));
+        }
+    }
+    None
 }
 
 /// The time that slow disks can have cost the recovery from `span`: on its node, and on the fastest majority without other faults.

@@ -3,6 +3,7 @@
 //! Each `:wait` op times one such event. The bound, and the periods in which it applies, are those of [A1](super::a1).
 
 use super::a1::{self, Window};
+use super::a2;
 use crate::availability::health::Health;
 use crate::availability::{Outage, Writes};
 use crate::facts::Facts;
@@ -22,7 +23,7 @@ const EARLY: i64 = 1_000_000_000;
 /// The commits before a grant that slow disks delay: the grant to a cancelled caller, and a refusal because of it.
 const EARLIER_COMMITS: i64 = 2;
 
-/// If this many waits of one kind show nothing, that kind was not tested. Fewer may all have met faults.
+/// A kind was not tested if this many of its waits show nothing: all of them, or consecutive ones without a fault.
 const MAX_TRIES: usize = 5;
 
 /// Returns the tally, and the kinds of wait that a history with waits has not tested. `stall` returns for how long the machine stalled
@@ -39,39 +40,52 @@ pub(crate) fn check(
     for (kind, complaint) in KINDS {
         let is_of_kind = |call: &&Call<'_>| call.input("for").and_then(Value::name) == Some(kind);
         let waits: Vec<&Call<'_>> = all.iter().copied().filter(is_of_kind).collect();
-        let count_before = tally.count;
+        let (mut has_result, mut in_a_row, mut most_in_a_row) = (false, 0, 0);
         for wait in &waits {
-            let Some((due, end)) = wait.output_int("due").zip(wait.end_time()) else { continue };
-            let happened = wait.output("happened?").is_some_and(Value::is_truthy);
-            let exceeds = |window: &Window<'_>| {
-                let part = Outage { from: due.max(window.from), to: end.min(window.to) };
-                let part = Some(part).filter(|part| part.from < part.to)?;
-                let disks = health.disk_time(&window.majority, EARLIER_COMMITS * a1::COMMIT_SYNCS, part.from, part.to);
-                let bound = a1::bound(health, &window.majority, part) + disks + stall(part.from, part.to);
-                (part.length() > bound).then(|| {
-                    format!(
-                        "{complaint} for {} from {} (bound {}), although {} were connected and had no fault",
-                        seconds(part.length()),
-                        seconds(part.from),
-                        seconds(bound),
-                        window.majority.join(", ")
-                    )
-                })
-            };
-            let early = due.saturating_sub(end);
-            let message = if kind == "timeout" && happened && early > EARLY {
-                Some(format!("a queued call was refused {} before its stated wait had ended", seconds(early)))
-            } else {
-                windows.iter().find_map(exceeds)
-            };
+            let times = wait.output_int("due").zip(wait.end_time()).map(|(from, to)| Outage { from, to });
+            let happened = times.is_some() && wait.output("happened?") == Some(&Value::Bool(true));
+            let message = times.and_then(|delay| match delay.from.saturating_sub(delay.to) {
+                early if kind == "timeout" && happened && early > EARLY => {
+                    Some(format!("a queued call was refused {} before its stated wait had ended", seconds(early)))
+                }
+                _ => windows.iter().find_map(|window| lateness(complaint, delay, window, health, stall)),
+            });
             if happened || message.is_some() {
                 tally.add(message.map(|message| facts.violation(message, [wait.end()])));
+                (has_result, in_a_row) = (true, 0);
+            } else if health.is_undisturbed(wait.time().saturating_sub(a2::BOUND), wait.end_time().unwrap_or(i64::MAX))
+            {
+                in_a_row += 1;
+                most_in_a_row = most_in_a_row.max(in_a_row);
             }
         }
         let tries = if waits.is_empty() { all.len() } else { waits.len() };
-        if tally.count == count_before && tries >= MAX_TRIES {
+        if most_in_a_row >= MAX_TRIES || (!has_result && tries >= MAX_TRIES) {
             untested.push(kind);
         }
     }
     (tally, untested)
+}
+
+/// The violation, if the part of the delay that lies in this window exceeds the bound.
+fn lateness(
+    complaint: &str,
+    delay: Outage,
+    window: &Window<'_>,
+    health: &Health<'_>,
+    stall: &dyn Fn(i64, i64) -> i64,
+) -> Option<String> {
+    let part = Outage { from: delay.from.max(window.from), to: delay.to.min(window.to) };
+    let part = Some(part).filter(|part| part.from < part.to)?;
+    let disks = health.disk_time(&window.majority, EARLIER_COMMITS * a1::COMMIT_SYNCS, part.from, part.to);
+    let bound = a1::bound(health, &window.majority, part) + disks + stall(part.from, part.to);
+    (part.length() > bound).then(|| {
+        format!(
+            "{complaint} for {} from {} (bound {}), although {} were connected and had no fault",
+            seconds(part.length()),
+            seconds(part.from),
+            seconds(bound),
+            window.majority.join(", ")
+        )
+    })
 }

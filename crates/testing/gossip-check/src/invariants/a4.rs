@@ -23,7 +23,7 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
     let mut tally = Tally::default();
     let faults: Vec<(&Span<'_>, i64)> = health.spans.iter().map(|span| (span, repair_start(facts.ops, span))).collect();
     for report in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
-        let is_ready = report.output("ready").is_some_and(Value::is_truthy);
+        let is_ready = report.output("ready") == Some(&Value::Bool(true));
         let (Some(node), Some(applied), true) = (report.output("node"), report.output_int("version"), is_ready) else {
             continue;
         };

@@ -15,11 +15,17 @@ pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availabilit
     let calls = history::calls(facts.ops)?;
     let (writes, health) = (Writes::new(&calls), Health::new(facts.ops, &calls));
     let measured = Availability::measure(&writes, &health);
-    let Some(nodes) = &options.availability_of else { return Ok((measured, Vec::new())) };
+    let unchecked =
+        |why: &str| [A1, A2, A3, A4].map(|id| finish(id, Tally::default(), false, Some(why.to_owned()))).into();
+    let Some(nodes) = &options.availability_of else {
+        // Earlier releases recorded no waits, and promised no availability.
+        let has_waits = facts.calls.iter().any(|call| call.f() == "wait");
+        let why = "needs more than the history: `analyze` checks a run's folder";
+        return Ok((measured, if has_waits { unchecked(why) } else { Vec::new() }));
+    };
     if facts.healing == Healing::Open {
         // The harness failed, so there may be faults that the history does not show.
-        let unchecked = |id| finish(id, Tally::default(), false, Some("the faults were not healed".to_owned()));
-        return Ok((measured, [A1, A2, A3, A4].map(unchecked).into()));
+        return Ok((measured, unchecked("the faults were not healed")));
     }
     let starvation = &options.starvation;
     let observed = (&writes, &health);
@@ -36,6 +42,7 @@ fn of_waits((tally, untested): (Tally, Vec<&str>)) -> Check {
     if untested.is_empty() {
         return finish(A3, tally, false, None);
     }
-    let check = finish(A3, tally, true, Some(format!("no wait for a {} succeeded", untested.join(" or a "))));
+    let check =
+        finish(A3, tally, true, Some(format!("waits for a {} are missing or keep failing", untested.join(" or a "))));
     Check { validity: Validity::merge([check.validity, Validity::Unknown]), ..check }
 }
