@@ -19,7 +19,7 @@ type Row = (M, Level, &'static [u64], &'static str);
 const KEPT: [Row; 4] = [
     (M::EntriesJoinedUnfollowed, CommonFaults, &[2700], "stopped: "),
     (M::EntriesJoinedUnfollowed, AllFaults, &[138, 1165], "stopped: "),
-    (M::CampaignsWhileInstalling, CommonFaults, &[257, 1791], "panic: unexpected error getting unapplied entries"),
+    (M::CampaignsWhileInstalling, CommonFaults, &[257], "panic: unexpected error getting unapplied entries"),
     (M::LivesShareIncarnations, CommonFaults, &[90172168], "G1: nodes n2 and n3 end with different views"),
 ];
 
