@@ -6,12 +6,17 @@ use crate::findings::Tally;
 use crate::invariants::{Invariant, g2};
 
 pub(super) fn check(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Check {
-    let g2::Outcome { backwards, false_deaths, .. } = g2::check(facts, bounds, &|_, _| 0);
-    let late = options.starvation.with_stalls(|stall| {
-        let late = g2::check(facts, bounds, stall).late;
+    let g2::Outcome { late, backwards, false_deaths } = g2::check(facts, bounds, &|_, _| 0);
+    let to_check = |late: Tally| {
         let late = Tally { count: late.count + backwards.count, ..late };
         finish(Invariant::G2, late, options.required.contains(&Invariant::G2), None)
-    });
+    };
+    // Stalls only extend the bound, so they matter only if it was missed.
+    let late = if late.violations.is_empty() {
+        to_check(late)
+    } else {
+        options.starvation.with_stalls(|stall| to_check(g2::check(facts, bounds, stall).late))
+    };
     let window = bounds.healthy + bounds.degraded.unwrap_or(bounds.healthy);
     let mut check = options.starvation.excuse(late, window);
     check.violations.extend(backwards.violations);
