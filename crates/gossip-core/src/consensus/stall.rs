@@ -36,7 +36,7 @@ const SILENT: usize = 5;
 /// How long it then sends again, in election timeouts. That is enough to step down if it has lost its quorum.
 const SENDING: usize = 3;
 
-/// What the leader knows about its disk and its followers.
+/// The leader's pending write, and the response times of its followers.
 #[derive(Debug, Default)]
 pub(super) struct Stall {
     write: Option<Write>,

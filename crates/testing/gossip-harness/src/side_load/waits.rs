@@ -29,7 +29,7 @@ const QUEUEING: Duration = Duration::from_millis(100);
 /// A watch's round ends with the first change that may have missed the bound.
 const SLOW: Duration = Duration::from_secs(3);
 
-/// What a caller waits for.
+/// The awaited event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     /// A shard whose lease is released or expires.

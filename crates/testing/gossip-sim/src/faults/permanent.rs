@@ -10,7 +10,7 @@ use crate::time::{MILLI, Nanos, SECOND};
 /// How long the workers keep running in the liveness phase.
 pub const LIVENESS_LOAD: Nanos = 12 * SECOND;
 
-/// What happens to a node outside the majority. Sets of nodes have one bit per index.
+/// A fault of a node outside the majority. Sets of nodes have one bit per index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The process is killed.
