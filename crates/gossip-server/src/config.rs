@@ -411,7 +411,10 @@ impl NodeArgs {
                 keep_entries: defaults.keep_entries.min(self.snapshot_entries / 2),
                 keep_bytes: (self.snapshot_mib << 20) / 4,
                 catch_up_bytes: 4 * (self.snapshot_mib << 20),
-                max_uncommitted_bytes: u64::from(self.in_flight_mib) << 20,
+                // The driver enforces these limits for each tenant. The core's would reject every tenant's requests.
+                max_in_flight: usize::MAX,
+                max_waiters: usize::MAX,
+                max_uncommitted_bytes: 2 * (u64::from(self.in_flight_mib) << 20),
                 // The read timeout is long enough for an election, and short enough that a client with a one-second
                 // timeout receives the error reason.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),

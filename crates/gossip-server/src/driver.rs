@@ -6,12 +6,17 @@ mod disk;
 mod event_loop;
 mod garbage;
 mod handle;
+mod lane;
+mod shares;
+mod turns;
 mod watchers;
 
 pub use event_loop::{Driver, DriverConfig, Stopped};
 pub use garbage::discard;
 pub(crate) use handle::RETRY_AFTER;
 pub use handle::{Failure, Handle, PeerRejection, ReadAnswer, StatusPage};
+pub(crate) use lane::Lane;
+pub(crate) use shares::Shares;
 pub use watchers::Subscription;
 
 use gossip_core::consensus::{Group, Input, Output};

@@ -99,7 +99,8 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let startup = Startup::new(&known.identity, health_routes.clone());
     let request_budget = MemoryBudget::new(settings.in_flight_bytes.into());
     let connections = accept::connections(listener, files, settings.auth.clone());
-    let server = tokio::spawn(serve(connections, startup.clone(), RequestMemory::new(request_budget.clone())));
+    let request_memory = RequestMemory::new(settings.in_flight_bytes, request_budget.clone());
+    let server = tokio::spawn(serve(connections, startup.clone(), request_memory));
     let loaded = tokio::select! {
         loaded = load(&settings, &known, serving) => loaded?,
         // The store is crash-safe, so exiting here is harmless.

@@ -42,7 +42,7 @@ use tonic::codegen::http;
 use tonic::{Request, Response, Status};
 
 use crate::auth::{AuthContext, audit};
-use crate::driver::{Failure, Handle, ReadAnswer};
+use crate::driver::{Failure, Handle, Lane, ReadAnswer};
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
 
@@ -98,9 +98,12 @@ impl ServiceState {
         op: Result<Op, Invalid>,
     ) -> Result<(Answer, Decided), Status> {
         let Target { auth, tenant, run, op_id } = target;
-        auth.authorize(audit::Resource { tenant, run, op_id })?;
-        let command = command(target, op).map_err(error::invalid)?;
-        command.check().map_err(error::rejected)?;
+        let command = auth.authorize(audit::Resource { tenant, run, op_id }).and_then(|()| {
+            let command = command(target, op).map_err(error::invalid)?;
+            command.check().map_err(error::rejected)?;
+            Ok(command)
+        });
+        let command = self.paced(command).await?;
         if *self.draining.borrow() {
             return Err(ErrorDetail::new("STOPPING", "the node is stopping").into_status());
         }
@@ -114,6 +117,14 @@ impl ServiceState {
             Ok(answer) => Ok(answer),
             Err(failure) => Err(error::failed(hinted(&self.core, &self.known, failure).await)),
         }
+    }
+
+    /// Makes the error of an invalid or forbidden request wait for its turn, like any other response.
+    async fn paced<T>(&self, checked: Result<T, Status>) -> Result<T, Status> {
+        if checked.is_err() {
+            self.core.error_turn(Lane::UNKNOWN).await;
+        }
+        checked
     }
 
     /// Returns once this node has applied the log entry `at_least`.
@@ -146,7 +157,7 @@ impl ServiceState {
     ) -> Result<ReadAnswer, Status> {
         let started = Instant::now();
         let name = query.as_ref().map_or("malformed", read_name);
-        let outcome = match auth.authorize(audit::Resource::tenant(tenant)) {
+        let outcome = match self.paced(auth.authorize(audit::Resource::tenant(tenant))).await {
             Ok(()) => self.look(auth, tenant, fresh, query).await,
             Err(refused) => Err(refused),
         };
@@ -161,9 +172,9 @@ impl ServiceState {
         fresh: Freshness,
         query: Result<Query, Invalid>,
     ) -> Result<ReadAnswer, Status> {
-        let tenant = TenantId::parse("tenant", tenant).map_err(error::invalid)?;
-        let query = TenantQuery { tenant, query: query.map_err(error::invalid)? };
-        let consistency = convert::consistency(fresh.consistency).map_err(error::invalid)?;
+        let parsed = TenantId::parse("tenant", tenant)
+            .and_then(|tenant| Ok((TenantQuery { tenant, query: query? }, convert::consistency(fresh.consistency)?)));
+        let (query, consistency) = self.paced(parsed.map_err(error::invalid)).await?;
         self.reach(auth, fresh.at_least).await?;
         match self.core.query(query, consistency).await {
             Ok(answer) => Ok(answer),

@@ -16,7 +16,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::budget::{Budget, PeerPermit, QueueSlot};
+use super::budget::{Budget, PeerPermit, Permit, Unapplied};
 use super::commit_updates::CommitUpdates;
 use super::disk::Disk;
 use super::handle::{Failure, Handle, Published, ReadAnswer, Reply, StatusPage};
@@ -24,33 +24,14 @@ use super::watchers::Watchers;
 use super::{ServiceGroup, ServiceInput, ServiceOutput};
 use crate::backup::Draft;
 use crate::clock::Clock;
-use crate::memory::Reserved;
 use crate::store::thread::{Report, Writer};
 use crate::store::{self, Snapshots, StoreError};
 
 #[derive(Debug)]
 pub(super) enum Event {
-    Submit {
-        token: Token,
-        command: Command,
-        wait: Duration,
-        reply: Reply<(Answer, Decided)>,
-        room: (QueueSlot, Reserved),
-    },
-    Query {
-        token: Token,
-        query: TenantQuery,
-        consistency: Consistency,
-        reply: Reply<ReadAnswer>,
-        room: (QueueSlot, Reserved),
-    },
-    Change {
-        token: Token,
-        change: Change,
-        op_id: Option<OpId>,
-        reply: Reply<NodeId>,
-        room: (QueueSlot, Reserved),
-    },
+    Submit { token: Token, command: Command, wait: Duration, reply: Reply<(Answer, Decided)>, room: Permit },
+    Query { token: Token, query: TenantQuery, consistency: Consistency, reply: Reply<ReadAnswer>, room: Permit },
+    Change { token: Token, change: Change, op_id: Option<OpId>, reply: Reply<NodeId>, room: Permit },
     Cancel(Token),
     Status(oneshot::Sender<StatusPage>),
     LongestStall(oneshot::Sender<Option<u64>>),
@@ -127,8 +108,9 @@ pub struct Driver<F> {
     snapshots: Snapshots,
     encoder: std::sync::mpsc::Sender<Frozen>,
     send: F,
-    /// The pending requests, each with its memory reservation.
-    waiting: BTreeMap<Token, (Responder, Reserved)>,
+    /// The pending requests, each with its reservations.
+    waiting: BTreeMap<Token, (Responder, Permit)>,
+    unapplied: Unapplied,
     outbox: Outbox<Box<Message>>,
     commit_updates: CommitUpdates,
     batch: usize,
@@ -182,6 +164,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             encoder,
             send: parts.send,
             waiting: BTreeMap::new(),
+            unapplied: Unapplied::default(),
             outbox: Outbox::default(),
             commit_updates: CommitUpdates::default(),
             batch: parts.batch,
@@ -242,20 +225,24 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
 
     fn accept(&mut self, event: Event, inputs: &mut Vec<ServiceInput>) -> Option<Stopped> {
         match event {
-            Event::Submit { token, command, wait, reply, room: (_, bytes) } => {
-                self.waiting.insert(token, (Responder::Answer(reply), bytes));
+            Event::Submit { token, command, wait, reply, mut room } => {
+                self.unapplied.submitted(&mut room);
+                self.waiting.insert(token, (Responder::Answer(reply), room));
                 inputs.push(ServiceInput::Submit { token, command, wait });
             }
-            Event::Query { token, query, consistency, reply, room: (_, bytes) } => {
-                self.waiting.insert(token, (Responder::Read(reply), bytes));
+            Event::Query { token, query, consistency, reply, room } => {
+                self.waiting.insert(token, (Responder::Read(reply), room));
                 inputs.push(ServiceInput::Query { token, query, consistency });
             }
-            Event::Change { token, change, op_id, reply, room: (_, bytes) } => {
-                self.waiting.insert(token, (Responder::Change(reply), bytes));
+            Event::Change { token, change, op_id, reply, room } => {
+                self.waiting.insert(token, (Responder::Change(reply), room));
                 inputs.push(ServiceInput::Change { token, change, op_id });
             }
             Event::Cancel(token) => {
-                if self.waiting.remove(&token).is_some() {
+                if let Some((responder, room)) = self.waiting.remove(&token) {
+                    if matches!(responder, Responder::Answer(_)) {
+                        self.unapplied.cancelled(room);
+                    }
                     inputs.push(ServiceInput::Cancel(token));
                 }
             }
@@ -348,7 +335,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             Output::Read { token, applied, view } => {
                 if let Some((Responder::Read(reply), room)) = self.waiting.remove(&token) {
                     let lease_clock_ms = self.group.machine().clock().0;
-                    let read = view.map(|view| ReadAnswer { view, applied, lease_clock_ms, room });
+                    let read = view.map(|view| ReadAnswer { view, applied, lease_clock_ms, room: room.bytes });
                     let place = Decided { index: applied, effect: 0, stamp: lease_clock_ms };
                     let _ = reply.send(read.map_err(|rejection| Failure::Rejected(rejection, place)));
                 }
@@ -413,6 +400,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     /// Publishes changes to other tasks, and updates the metrics.
     fn publish(&mut self) {
         let mut status = self.group.status();
+        self.unapplied.release(&status);
         status.ready &= !self.disk.check();
         status.level = status.level.max(*self.level.borrow());
         self.applied.send_if_modified(|published| std::mem::replace(published, status.applied) != status.applied);

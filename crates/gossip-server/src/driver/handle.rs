@@ -13,8 +13,10 @@ use raft::eraftpb::Message;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 
-use super::budget::{Budget, QueueSlot};
+use super::budget::{Budget, Permit};
 use super::event_loop::{Event, Inspector};
+use super::lane::Lane;
+use super::turns::Turns;
 use super::watchers::{Subscription, Watchers};
 use crate::backup::Draft;
 use crate::memory::Reserved;
@@ -82,6 +84,7 @@ pub struct Handle {
     /// Unbounded, because requests are limited by the budget and other events are few.
     events: UnboundedSender<Event>,
     budget: Budget,
+    turns: Turns,
     tokens: Arc<AtomicU64>,
     published: Published,
     verdict: Arc<watch::Sender<Option<PeerRejection>>>,
@@ -115,7 +118,7 @@ impl Drop for CancelOnDrop<'_> {
 impl Handle {
     pub(super) fn new(events: UnboundedSender<Event>, budget: Budget, published: Published) -> Self {
         let verdict = Arc::new(watch::channel(None).0);
-        Handle { events, budget, tokens: Arc::new(AtomicU64::new(1)), published, verdict }
+        Handle { events, budget, turns: Turns::default(), tokens: Arc::new(AtomicU64::new(1)), published, verdict }
     }
 
     pub(super) fn send(&self, event: Event) {
@@ -125,10 +128,13 @@ impl Handle {
 
     async fn request<T>(
         &self,
-        room: Option<(QueueSlot, Reserved)>,
-        make: impl FnOnce(Token, Reply<T>, (QueueSlot, Reserved)) -> Event,
+        lane: Lane,
+        room: Option<Permit>,
+        make: impl FnOnce(Token, Reply<T>, Permit) -> Event,
     ) -> Result<T, Failure> {
+        lane.make_current();
         let Some(room) = room else {
+            self.error_turn(lane).await;
             return Err(Failure::Refused(Refusal::Overloaded { retry_after: RETRY_AFTER }, None));
         };
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
@@ -138,7 +144,14 @@ impl Handle {
         let answer = answer.await;
         cancel.answered = true;
         // A closed channel means that the node is stopping, and the outcome is unknown.
-        answer.unwrap_or(Err(Failure::Refused(Refusal::LeadershipLost, None)))
+        let answer = answer.unwrap_or(Err(Failure::Refused(Refusal::LeadershipLost, None)));
+        self.turns.wait(lane, answer.is_err()).await;
+        answer
+    }
+
+    /// Waits until the error of a request that did not reach consensus may be sent.
+    pub(crate) async fn error_turn(&self, lane: Lane) {
+        self.turns.wait(lane, true).await;
     }
 
     /// Applies a mutation. A request for a leased shard queues for up to `wait`.
@@ -146,8 +159,9 @@ impl Handle {
     /// # Errors
     /// [`Failure`].
     pub async fn submit(&self, command: Command, wait: Duration) -> Result<(Answer, Decided), Failure> {
-        let room = self.budget.admit(command.size());
-        self.request(room, |token, reply, room| Event::Submit { token, command, wait, reply, room }).await
+        let lane = Lane::of_command(&command);
+        let room = self.budget.admit(lane, command.size(), !wait.is_zero());
+        self.request(lane, room, |token, reply, room| Event::Submit { token, command, wait, reply, room }).await
     }
 
     /// Performs a read.
@@ -155,8 +169,9 @@ impl Handle {
     /// # Errors
     /// [`Failure`].
     pub async fn query(&self, query: TenantQuery, consistency: Consistency) -> Result<ReadAnswer, Failure> {
-        let room = self.budget.admit_read(query.query.page_bytes());
-        self.request(room, |token, reply, room| Event::Query { token, query, consistency, reply, room }).await
+        let lane = Lane::of_read(&query.tenant);
+        let room = self.budget.admit_read(lane, query.query.page_bytes(), consistency);
+        self.request(lane, room, |token, reply, room| Event::Query { token, query, consistency, reply, room }).await
     }
 
     /// Changes the membership or transfers leadership. Returns the affected node's id.
@@ -172,8 +187,9 @@ impl Handle {
     /// # Errors
     /// [`Failure`].
     pub async fn change_under(&self, op_id: Option<OpId>, change: Change) -> Result<NodeId, Failure> {
-        let room = self.budget.admit(0);
-        self.request(room, |token, reply, room| Event::Change { token, change, op_id, reply, room }).await
+        let room = self.budget.admit(Lane::CLUSTER, 0, false);
+        self.request(Lane::CLUSTER, room, |token, reply, room| Event::Change { token, change, op_id, reply, room })
+            .await
     }
 
     /// Takes a backup of the local state, labelled with `cluster`. `None` if consensus has stopped.
@@ -185,7 +201,7 @@ impl Handle {
 
     /// Reserves memory for a response, even beyond the budget.
     pub(crate) fn answer(&self, bytes: usize) -> Reserved {
-        self.budget.answer(bytes)
+        self.budget.answer(Lane::current(), bytes)
     }
 
     /// The memory used by mutations and by reads in flight, including responses.
@@ -318,6 +334,7 @@ mod tests {
     use gossip_core::coordination::Op;
     use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
+    use super::super::budget::Unapplied;
     use super::*;
 
     const BUDGET: u32 = 1 << 20;
@@ -361,14 +378,28 @@ mod tests {
         assert!(poll(pin!(handle.change(Change::TransferLeader { to: None })).as_mut()).is_pending());
         // The memory stays reserved until the response, even after the request has left the queue.
         let Some(Event::Submit { reply, room, .. }) = queue.try_recv().ok() else { panic!("another event") };
-        let (slot, bytes) = room;
-        drop(slot);
         let mut fourth = pin!(handle.submit(command(half), Duration::ZERO));
         assert!(poll(fourth.as_mut()).is_ready());
-        drop(bytes);
+        drop(room);
         let _ = reply.send(Err(Failure::Refused(Refusal::Stopping, None)));
         let mut fifth = pin!(handle.submit(command(half), Duration::ZERO));
         assert!(poll(fifth.as_mut()).is_pending());
+    }
+
+    #[test]
+    fn waiters_are_limited_for_each_lane_and_are_not_in_flight() {
+        let budget = Budget::new(64 << 20);
+        let mut unapplied = Unapplied::default();
+        let lane = Lane::of_command(&command(0));
+        let wait = || {
+            let mut permit = budget.admit(lane, 0, true)?;
+            unapplied.submitted(&mut permit);
+            unapplied = Unapplied::default();
+            Some(permit)
+        };
+        let waiters: Vec<_> = std::iter::from_fn(wait).collect();
+        assert_eq!(waiters.len(), 65_536);
+        assert!(budget.admit(lane, 0, false).is_some() && budget.admit(Lane::of_rpc("other", ""), 0, true).is_some());
     }
 
     #[test]

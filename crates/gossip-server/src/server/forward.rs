@@ -5,17 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use gossip_common::roles::Role;
 use gossip_core::consensus::{Member, Refusal};
 use gossip_core::coordination::Rejection;
 use gossip_proto::errors::broken;
 use gossip_tls::Dialer;
+use http_body::{Body as _, Frame};
 use tokio::sync::{Semaphore, watch};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -24,9 +26,10 @@ use tonic::{Code, ConnectError, Status};
 use tower::{Service, ServiceExt};
 
 use super::error::{refused, rejected};
+use super::request_memory::{self, PREFIX, lane_of};
 use crate::accept::ConnectionInfo;
 use crate::auth::{AuthContext, authenticate, rule};
-use crate::driver::{Handle, RETRY_AFTER};
+use crate::driver::{Handle, Lane, RETRY_AFTER, Shares};
 use crate::transport::{Addresses, connect};
 
 const FORWARD: &str = "gossip-forward";
@@ -37,7 +40,7 @@ const MAX_HEADERS: usize = 8 << 10;
 /// The header size limit including a token, with headroom so that an oversized token gets an explanatory error.
 pub const MAX_HEADERS_WITH_TOKEN: usize = gossip_tls::MAX_TOKEN_BYTES + 2 * MAX_HEADERS;
 
-/// The limit on forwarded requests in flight.
+/// The limit on forwarded requests in flight. It is also the number of streams that the leader allows on one connection.
 const MAX_IN_FLIGHT: u32 = 4_096;
 
 /// How long the leader's identity is cached.
@@ -50,7 +53,9 @@ pub struct Forwarder {
     addresses: Addresses,
     dialer: Dialer,
     draining: watch::Receiver<bool>,
-    in_flight: Arc<Semaphore>,
+    in_flight: Shares,
+    /// The free streams of the main connection. Lanes together may exceed them, and then use a second connection.
+    streams: Arc<Semaphore>,
     state: Arc<Mutex<State>>,
 }
 
@@ -59,19 +64,23 @@ struct State {
     /// The leader to forward to. `None` if this node is the leader, or the leader is unknown.
     leader: Option<Member>,
     cached_at: Option<Instant>,
-    channels: BTreeMap<Arc<str>, Channel>,
+    /// The connections, by address and by whether they are the main one.
+    channels: BTreeMap<(Arc<str>, bool), Channel>,
 }
 
 impl Forwarder {
     /// The forwarder stops forwarding once `draining` is set.
     pub fn new(core: Handle, addresses: Addresses, dialer: Dialer, draining: watch::Receiver<bool>) -> Self {
-        let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
-        Forwarder { core, addresses, dialer, draining, in_flight, state: Arc::default() }
+        let in_flight = Shares::new(MAX_IN_FLIGHT.into());
+        let streams = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
+        Forwarder { core, addresses, dialer, draining, in_flight, streams, state: Arc::default() }
     }
 
     /// Waits until no forwarded request is in flight.
     pub async fn idle(&self) {
-        drop(self.in_flight.acquire_many(MAX_IN_FLIGHT).await);
+        while self.in_flight.used() > 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
@@ -93,28 +102,34 @@ impl Forwarder {
         leader
     }
 
-    async fn channel(&self, address: &Arc<str>) -> Option<Channel> {
-        if let Some(channel) = self.lock().channels.get(address) {
+    async fn channel(&self, key: &(Arc<str>, bool)) -> Option<Channel> {
+        if let Some(channel) = self.lock().channels.get(key) {
             return Some(channel.clone());
         }
-        let channel = connect(address, &self.dialer).await.ok()?;
+        let channel = connect(&key.0, &self.dialer).await.ok()?;
         let mut state = self.lock();
         // Connections to former leaders are no longer needed.
-        state.channels.clear();
-        state.channels.insert(Arc::clone(address), channel.clone());
+        state.channels.retain(|(address, _), _| *address == key.0);
+        state.channels.insert(key.clone(), channel.clone());
         Some(channel)
     }
 
     async fn send(&self, mut request: Request<Body>, leader: &Member) -> Result<Response<Body>, Status> {
         let unreached = || refused(&Refusal::NotLeader { leader: Some(leader.id) }, Some(leader));
-        let Ok(_permit) = self.in_flight.try_acquire() else {
+        let auth = AuthContext::of(request.extensions());
+        let first = poll_fn(|cx| Pin::new(request.body_mut()).poll_frame(cx)).await.transpose()?;
+        let start = first.as_ref().and_then(|frame| frame.data_ref()?.get(PREFIX..));
+        let lane = lane_of(&auth, request.uri().path(), start.unwrap_or_default());
+        let mut request = request.map(|rest| Body::new(PeekedBody { first, rest }));
+        let Some(_share) = self.in_flight.try_take(lane, 1) else {
+            self.core.error_turn(lane).await;
             return Err(refused(&Refusal::Overloaded { retry_after: RETRY_AFTER }, None));
         };
-        let address = self.addresses.of(leader);
-        let channel = self.channel(&address).await.ok_or_else(unreached)?;
+        let stream = self.streams.try_acquire();
+        let key = (self.addresses.of(leader), stream.is_ok());
+        let channel = self.channel(&key).await.ok_or_else(unreached)?;
         request.headers_mut().remove(FORWARD);
         // The leader sees this node's certificate, so forward the caller's roles in headers.
-        let auth = AuthContext::of(request.extensions());
         auth.add_forwarding_headers(request.headers_mut());
         request.extensions_mut().clear();
         metrics::counter!("gossip_forwarded_requests_total").increment(1);
@@ -127,12 +142,34 @@ impl Forwarder {
         };
         if outcome.as_ref().map_or(true, is_unauthenticated) {
             // Reconnect, with this node's newest certificate.
-            self.lock().channels.remove(&address);
+            self.lock().channels.remove(&key);
         }
         outcome.map_err(|error| {
             // The outcome is unknown unless the request was never sent.
             if never_connected(&error) { unreached() } else { refused(&Refusal::LeadershipLost, Some(leader)) }
         })
+    }
+}
+
+/// A body whose first frame was already read.
+struct PeekedBody {
+    first: Option<Frame<Bytes>>,
+    rest: Body,
+}
+
+impl http_body::Body for PeekedBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        match self.first.take() {
+            Some(first) => Poll::Ready(Some(Ok(first))),
+            None => Pin::new(&mut self.rest).poll_frame(cx),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.first.is_none() && self.rest.is_end_stream()
     }
 }
 
@@ -167,6 +204,7 @@ impl<S> AuthMiddleware<S> {
         let is_member =
             |role: &Role| self.forwarder.core.members().borrow().nodes.iter().any(|node| role.covers(&node.name));
         authenticate(&info.caller, request, &is_member)?;
+        request_memory::attribute(request.extensions_mut());
         // The token is removed by now. The other headers stay in memory while the request waits.
         let size: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
         if size > MAX_HEADERS {
@@ -193,7 +231,13 @@ where
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let info = match self.admit(&mut request) {
             Ok(info) => info,
-            Err(refused) => return Box::pin(async move { Ok(refused.into_http()) }),
+            Err(refused) => {
+                let core = self.forwarder.core.clone();
+                return Box::pin(async move {
+                    core.error_turn(Lane::UNKNOWN).await;
+                    Ok(refused.into_http())
+                });
+            }
         };
         let path = request.uri().path();
         if !info.slot.admits(path) {
@@ -203,7 +247,7 @@ where
         let is_requested = request.headers().get(FORWARD).is_some_and(|value| value == "1")
             && rule(path).is_some_and(|rule| rule.forwarded);
         if !is_requested || *self.forwarder.draining.borrow() {
-            return Box::pin(self.services.call(request));
+            return Box::pin(Lane::scope(self.services.call(request)));
         }
         // tower requires calling the instance that was polled for readiness.
         let fresh = self.services.clone();
@@ -212,7 +256,7 @@ where
         Box::pin(async move {
             match forwarder.leader().await {
                 Some(leader) => Ok(forwarder.send(request, &leader).await.unwrap_or_else(Status::into_http)),
-                None => services.call(request).await,
+                None => Lane::scope(services.call(request)).await,
             }
         })
     }

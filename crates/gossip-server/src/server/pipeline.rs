@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{Shards, error, split_request};
 use crate::auth::AuthContext;
+use crate::driver::Lane;
 
 /// The limit on a stream's calls whose responses are not sent yet. Further calls wait in the connection.
 const MAX_IN_FLIGHT: usize = 1_024;
@@ -42,18 +43,20 @@ impl PipelineService for Shards {
             let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
             let calls = calls.then(|call| async { (call, Arc::clone(&permits).acquire_owned().await) });
             let end = pin!(tokio::time::sleep(LIFETIME));
-            let served = calls.take_until(end).for_each_concurrent(None, |(call, permit)| async move {
-                let answer = match call {
-                    Ok(PipelineRequest { id, call }) => {
-                        let answer =
-                            serve(shards, auth, call).await.unwrap_or_else(|status| Answer::Error(status.into()));
-                        Ok(PipelineResponse { id, answer: Some(answer) })
-                    }
-                    Err(unreadable) => Err(unreadable),
-                };
-                let room = shards.0.core.answer(answer.as_ref().map_or(0, Message::encoded_len));
-                // The client may have disconnected.
-                let _ = out.send((answer, room, permit));
+            let served = calls.take_until(end).for_each_concurrent(None, |(call, permit)| {
+                Lane::scope(async move {
+                    let answer = match call {
+                        Ok(PipelineRequest { id, call }) => {
+                            let answer =
+                                serve(shards, auth, call).await.unwrap_or_else(|status| Answer::Error(status.into()));
+                            Ok(PipelineResponse { id, answer: Some(answer) })
+                        }
+                        Err(unreadable) => Err(unreadable),
+                    };
+                    let room = shards.0.core.answer(answer.as_ref().map_or(0, Message::encoded_len));
+                    // The client may have disconnected.
+                    let _ = out.send((answer, room, permit));
+                })
             });
             tokio::select! {
                 () = served => {}

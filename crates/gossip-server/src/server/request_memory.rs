@@ -1,8 +1,9 @@
 //! Limits the memory of partly received requests. Memory is reserved as soon as a message's length prefix arrives. If
-//! the budget is exhausted, the request is rejected immediately, and has no effect.
+//! its lane has used up its share, the request is rejected immediately, and has no effect.
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,10 +14,11 @@ use http_body::{Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::Request;
+use tonic::codegen::http::{Extensions, Request, Uri};
 
 use super::error::refused;
-use crate::driver::RETRY_AFTER;
+use crate::auth::AuthContext;
+use crate::driver::{Lane, RETRY_AFTER, Shares};
 use crate::memory::{MemoryBudget, Reserved, SMALL};
 
 /// The largest request that any service accepts. The service itself rejects larger ones.
@@ -29,7 +31,7 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_HELLO: usize = 16 << 10;
 
 /// The gRPC message prefix: a compression flag and the length.
-const PREFIX: usize = 5;
+pub(super) const PREFIX: usize = 5;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,18 +42,44 @@ enum Origin {
     Peer,
 }
 
+/// The lane of a request whose message starts with these bytes. Every request has its tenant in field 1, which protobuf
+/// libraries write first.
+pub(super) fn lane_of(auth: &AuthContext, path: &str, mut message: &[u8]) -> Lane {
+    const TENANT_TAG: u8 = 0x0a;
+    let mut tenant = || {
+        message = message.strip_prefix(&[TENANT_TAG])?;
+        let length = prost::decode_length_delimiter(&mut message).ok()?;
+        std::str::from_utf8(message.get(..length)?).ok()
+    };
+    tenant().filter(|tenant| auth.can_read(tenant)).map_or(Lane::UNKNOWN, |tenant| Lane::of_rpc(tenant, path))
+}
+
+/// A request's caller. It is authenticated after the body is wrapped, and before the body is read.
+#[derive(Clone, Debug, Default)]
+struct Caller(Arc<OnceLock<AuthContext>>);
+
+/// Tells the body of an authenticated request whose share it uses.
+pub(super) fn attribute(extensions: &mut Extensions) {
+    if let Some(Caller(caller)) = extensions.remove() {
+        caller.get_or_init(|| AuthContext::of(extensions));
+    }
+}
+
 /// Middleware that applies the budget. Clones share the budget.
 #[derive(Clone, Debug)]
-pub struct RequestMemory(MemoryBudget);
+pub struct RequestMemory {
+    shares: Shares,
+    total: MemoryBudget,
+}
 
 impl RequestMemory {
-    /// Charges requests to `budget`.
-    pub fn new(budget: MemoryBudget) -> Self {
-        RequestMemory(budget)
+    /// Divides `limit` bytes among the lanes, and counts their sum in `total`.
+    pub fn new(limit: u32, total: MemoryBudget) -> Self {
+        RequestMemory { shares: Shares::new(limit.into()), total }
     }
 
     /// Wraps a request, so that its body is charged as it arrives.
-    pub fn counted(&self, request: Request<Body>) -> Request<Body> {
+    pub fn counted(&self, mut request: Request<Body>) -> Request<Body> {
         let path = request.uri().path();
         let from = match path.strip_prefix("/gossip.v1.") {
             Some(rest) if rest.starts_with("PeerService/") => Origin::Peer,
@@ -59,7 +87,10 @@ impl RequestMemory {
             // Pipelines, health and reflection accept small messages only.
             _ => return request,
         };
-        request.map(|body| Body::new(CountedBody::new(body, from, self.0.clone())))
+        let caller = Caller::default();
+        request.extensions_mut().insert(caller.clone());
+        let uri = request.uri().clone();
+        request.map(|body| Body::new(CountedBody::new(body, from, (caller, uri), self.clone())))
     }
 }
 
@@ -67,25 +98,29 @@ impl RequestMemory {
 struct CountedBody {
     body: Body,
     from: Origin,
-    budget: MemoryBudget,
+    caller: Caller,
+    uri: Uri,
+    memory: RequestMemory,
     prefix: [u8; PREFIX],
     /// The number of prefix bytes received.
     known: usize,
     /// The remaining bytes of the first message, once its length is known.
     left: usize,
-    reservation: Option<Reserved>,
+    reservation: Option<[Reserved; 2]>,
     started: Instant,
     /// The timer for the receive timeout. Created lazily, because most messages arrive at once.
     late: Option<Pin<Box<Sleep>>>,
 }
 
 impl CountedBody {
-    fn new(body: Body, from: Origin, budget: MemoryBudget) -> Self {
+    fn new(body: Body, from: Origin, (caller, uri): (Caller, Uri), memory: RequestMemory) -> Self {
         let started = Instant::now();
         CountedBody {
             body,
             from,
-            budget,
+            caller,
+            uri,
+            memory,
             prefix: [0; PREFIX],
             known: 0,
             left: 0,
@@ -111,7 +146,7 @@ impl CountedBody {
         if head > 0 && self.known == PREFIX {
             let [_, length @ ..] = self.prefix;
             self.left = u32::from_be_bytes(length) as usize;
-            self.admit(self.left)?;
+            self.admit(self.left, &bytes[head..])?;
         }
         let rest = (bytes.len() - head).min(self.left);
         self.left -= rest;
@@ -121,14 +156,16 @@ impl CountedBody {
         Ok(bytes)
     }
 
-    fn admit(&mut self, length: usize) -> Result<(), Status> {
+    fn admit(&mut self, length: usize, start: &[u8]) -> Result<(), Status> {
         match self.from {
             Origin::Peer if length > MAX_HELLO => {
                 let problem = format!("the peer's hello message has {length} bytes; the limit is {MAX_HELLO}");
                 Err(ErrorDetail::new("INVALID_ARGUMENT", problem).with("field", "hello").into_status())
             }
             Origin::Caller if length > SMALL && length <= LARGEST_REQUEST => {
-                self.reservation = self.budget.try_take(length);
+                let lane = self.caller.0.get().map_or(Lane::UNKNOWN, |auth| lane_of(auth, self.uri.path(), start));
+                let share = self.memory.shares.try_take(lane, length);
+                self.reservation = share.map(|share| [share, self.memory.total.take(length)]);
                 if self.reservation.is_some() {
                     return Ok(());
                 }

@@ -11,10 +11,16 @@ use super::*;
 
 type Feed = Sender<Bytes, Status>;
 
-fn call(budget: &MemoryBudget, path: &str) -> (Feed, Body) {
+/// A budget of 4 MiB, and the count of its use.
+fn memory() -> (RequestMemory, MemoryBudget) {
+    let total = MemoryBudget::new(u64::MAX);
+    (RequestMemory::new(4 * MIB, total.clone()), total)
+}
+
+fn call(memory: &RequestMemory, path: &str) -> (Feed, Body) {
     let (feed, body) = Channel::<Bytes, Status>::new(64);
     let request = Request::builder().uri(path).body(Body::new(UnsyncBoxBody::new(body))).unwrap();
-    (feed, RequestMemory::new(budget.clone()).counted(request).into_body())
+    (feed, memory.counted(request).into_body())
 }
 
 fn partial_message(announced: u32, sent: usize) -> Bytes {
@@ -43,12 +49,12 @@ const MIB: u32 = 1 << 20;
 
 #[tokio::test]
 async fn partial_requests_are_limited_and_release_their_memory() {
-    let budget = MemoryBudget::new(u64::from(4 * MIB));
+    let (memory, budget) = memory();
     let mut halves = Vec::new();
     let mut admitted = 0;
     let mut refused = 0;
     for _ in 0..50 {
-        let (mut feed, mut body) = call(&budget, CALL);
+        let (mut feed, mut body) = call(&memory, CALL);
         feed.send_data(partial_message(MIB, 1_000)).await.unwrap();
         match poll_once(&mut body) {
             Poll::Ready(Some(Ok(_))) => admitted += 1,
@@ -66,7 +72,7 @@ async fn partial_requests_are_limited_and_release_their_memory() {
     assert_eq!((admitted, refused), (4, 46));
     // Small requests and peers are not charged.
     for (path, announced) in [(CALL, 4 << 10), (PEER, 16 << 10)] {
-        let (mut feed, mut body) = call(&budget, path);
+        let (mut feed, mut body) = call(&memory, path);
         feed.send_data(partial_message(announced, announced as usize)).await.unwrap();
         assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(_)))), "{path}");
     }
@@ -79,8 +85,8 @@ async fn partial_requests_are_limited_and_release_their_memory() {
 
 #[tokio::test]
 async fn the_prefix_may_arrive_byte_by_byte_and_data_after_the_message_is_dropped() {
-    let budget = MemoryBudget::new(u64::from(4 * MIB));
-    let (mut feed, mut body) = call(&budget, CALL);
+    let (memory, budget) = memory();
+    let (mut feed, mut body) = call(&memory, CALL);
     let message = partial_message(10_000, 10_000);
     for byte in &message[..PREFIX] {
         assert_eq!(budget.used(), 0);
@@ -100,9 +106,9 @@ async fn the_prefix_may_arrive_byte_by_byte_and_data_after_the_message_is_droppe
 
 #[tokio::test(start_paused = true)]
 async fn an_incomplete_message_times_out() {
-    let budget = MemoryBudget::new(u64::from(4 * MIB));
+    let (memory, budget) = memory();
     for (path, announced) in [(CALL, MIB), (CALL, 10), (PEER, 10)] {
-        let (mut feed, mut body) = call(&budget, path);
+        let (mut feed, mut body) = call(&memory, path);
         feed.send_data(partial_message(announced, 9)).await.unwrap();
         assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(_)))));
         assert!(poll_once(&mut body).is_pending());
@@ -118,12 +124,12 @@ async fn an_incomplete_message_times_out() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_is_only_limited_until_its_hello_is_complete() {
-    let budget = MemoryBudget::new(u64::from(MIB));
-    let (mut feed, mut body) = call(&budget, PEER);
+    let (memory, budget) = memory();
+    let (mut feed, mut body) = call(&memory, PEER);
     feed.send_data(partial_message(16 * MIB, 0)).await.unwrap();
     let detail = refusal(&mut body);
     assert_eq!((detail.reason.as_str(), detail.metadata["field"].as_str()), ("INVALID_ARGUMENT", "hello"));
-    let (mut feed, mut body) = call(&budget, PEER);
+    let (mut feed, mut body) = call(&memory, PEER);
     feed.send_data(partial_message(100, 100)).await.unwrap();
     assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(105)))));
     tokio::time::advance(10 * RECEIVE_TIMEOUT).await;

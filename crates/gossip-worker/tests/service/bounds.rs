@@ -108,7 +108,7 @@ async fn partial_requests_stay_within_their_budget() {
     for _ in 0..4 {
         let mut connection = RawClient::connect(&cluster.nodes[0].address, 64 << 10).await;
         for _ in 0..25 {
-            let half = message(7 << 20, &[7; 10_000]);
+            let half = message(7 << 20, &[b"\x0a\x07default", &[7; 10_000][..]].concat());
             halves.push(connection.begin("/gossip.v1.RunService/RegisterShards", half, false).await);
         }
         rude.push(connection);
@@ -127,6 +127,9 @@ async fn partial_requests_stay_within_their_budget() {
     let overloaded = large_run(&once, "large", 200).await.unwrap_err();
     assert_eq!((overloaded.reason.as_str(), overloaded.definite), ("OVERLOADED", true), "{overloaded}");
     assert!(overloaded.retry_after.is_some());
+    let other = once.for_tenant("other");
+    other.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
+    large_run(&other, "large", 200).await.expect("another tenant has its own share");
     // The clients disconnect.
     drop((rude, bodies));
     until("room", async || large_run(&once, "large", 200).await.is_ok()).await;
@@ -174,6 +177,8 @@ async fn unread_responses_stay_within_their_budget() {
     others_are_served(client).await;
     let page = || once.list_shards("large", None, None, 1_000, Consistency::Stale);
     assert_eq!(page().await.unwrap_err().reason, "OVERLOADED");
+    let other = once.for_tenant("other");
+    other.list_runs(None, 100, Consistency::Stale).await.expect("another tenant has its own share");
     drop((rude, unread));
     until("room", async || page().await.is_ok()).await;
     until("the gauge", async || counted(&metrics, "reads") == Some(0)).await;

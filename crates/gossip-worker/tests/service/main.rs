@@ -10,6 +10,7 @@ mod connections;
 mod damage;
 mod exclusive_work;
 mod export;
+mod fairness;
 mod first_worker;
 mod founding;
 mod garbage;
