@@ -2,12 +2,14 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 9] = [
     "gossip/v1/common.proto",
     "gossip/v1/errors.proto",
     "gossip/v1/runs.proto",
     "gossip/v1/shards.proto",
     "gossip/v1/pipeline.proto",
+    "gossip/v1/pools.proto",
+    "gossip/v1/quotas.proto",
     "gossip/v1/cluster.proto",
     "gossip/v1/peer.proto",
 ];

@@ -90,7 +90,7 @@ fn shard_status(status: v1::ShardStatus) -> Result<ShardStatus, Error> {
     }
 }
 
-fn run_status(status: v1::RunStatus) -> Result<RunStatus, Error> {
+pub(crate) fn run_status(status: v1::RunStatus) -> Result<RunStatus, Error> {
     match status {
         v1::RunStatus::Unspecified => Err(missing("status")),
         v1::RunStatus::Open => Ok(RunStatus::Open),
@@ -126,6 +126,9 @@ pub(crate) fn load(message: Option<v1::Run>) -> Result<RunLoad, Error> {
     Ok(RunLoad {
         leased: message.leased,
         limit: message.limit,
+        pool: message.pool,
+        retention: message.retention_ms.map(Duration::from_millis),
+        bytes: message.bytes,
         skipped: message.counts.unwrap_or_default().skipped,
         run: run(Some(message))?,
     })

@@ -15,6 +15,7 @@ use tokio::task::AbortHandle;
 
 pub use belief::Lost;
 pub use finish::Finish;
+pub(crate) use finish::shortened_reason;
 pub use split::Demand;
 
 use crate::client::Client;

@@ -95,8 +95,9 @@ macro_rules! answers {
 }
 
 answers!(of mutations: RunResponse DeleteRunResponse GrantResponse RenewResponse CheckpointResponse ReleaseResponse CompleteResponse
-    ParkResponse UnparkResponse SkipShardResponse SplitReplaceResponse SplitResidualResponse);
-answers!(of reads: GetRunResponse ListRunsResponse GetShardResponse ListShardsResponse ListTenantsResponse);
+    ParkResponse UnparkResponse SkipShardResponse SplitReplaceResponse SplitResidualResponse PoolResponse SetQuotasResponse);
+answers!(of reads: GetRunResponse ListRunsResponse GetShardResponse ListShardsResponse ListTenantsResponse
+    GetPoolResponse QuotasResponse);
 answers!(of nodes: StatusResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse);
 
 /// Each message of a watch has a position, but the stream itself has none.

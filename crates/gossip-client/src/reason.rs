@@ -53,7 +53,7 @@ reasons! {
     // Generated from gossip-proto/src/errors.rs.
     /// Fix the field that `field` names.
     InvalidArgument = "INVALID_ARGUMENT",
-    /// Ask for at most `max`.
+    /// Ask for at most `max`. At a quota, delete ended runs or raise it.
     LimitExceeded = "LIMIT_EXCEEDED",
     /// Use a new op id for each new request.
     OpIdConflict = "OP_ID_CONFLICT",
@@ -129,6 +129,8 @@ reasons! {
     Forbidden = "FORBIDDEN",
     /// Upgrade and start every node, without `--hold-level`.
     LevelTooLow = "LEVEL_TOO_LOW",
+    /// Use the calls for pools on pools, and only there.
+    WrongRunKind = "WRONG_RUN_KIND",
     // End of generated reasons.
     /// The client could not connect, and sent nothing.
     Unreachable = "UNREACHABLE",

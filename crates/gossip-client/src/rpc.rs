@@ -26,6 +26,11 @@ pub(crate) trait DynRpc: Sync {
 
     fn decode_response(&self, bytes: Bytes) -> Result<AnyResponse, DecodeError>;
 
+    /// The cluster level that came with the RPC, if an older node's rejection should be reported as `LEVEL_TOO_LOW`.
+    fn required_level(&self) -> Option<u32> {
+        None
+    }
+
     /// The request as a pipelined call, if the RPC has that form.
     fn to_pipelined(&self) -> Option<Call> {
         None
@@ -56,7 +61,7 @@ impl Answer for AnyResponse {
 }
 
 macro_rules! rpcs {
-    ($($service:ident . $method:ident ($request:ident) -> $response:ident $(as $variant:ident)? $(, queued for $wait:ident)?;)*) => {
+    ($($service:ident . $method:ident ($request:ident) -> $response:ident $(as $variant:ident)? $(from level $level:literal)? $(, queued for $wait:ident $(after $waited:ident)?)?;)*) => {
         $(
             impl Rpc for v1::$request {
                 type Response = v1::$response;
@@ -69,9 +74,15 @@ macro_rules! rpcs {
 
                 fn to_bytes(&self, _wait: Duration) -> Vec<u8> {
                     let request = self;
-                    $(let request = Self { $wait: millis(_wait), ..request.clone() };)?
+                    $(let request = Self { $wait: millis(_wait), $($waited: request.$wait.saturating_sub(millis(_wait)),)? ..request.clone() };)?
                     request.encode_to_vec()
                 }
+
+                $(
+                    fn required_level(&self) -> Option<u32> {
+                        Some($level)
+                    }
+                )?
 
                 fn decode_response(&self, bytes: Bytes) -> Result<AnyResponse, DecodeError> {
                     v1::$response::decode(bytes).map(AnyResponse::new)
@@ -96,7 +107,8 @@ macro_rules! rpcs {
     };
 }
 
-// The name after `as` is the RPC's variant in the pipeline protocol.
+// The name after `as` is the RPC's variant in the pipeline protocol. The field after `after` gets the time that has passed of
+// the request's own wait.
 rpcs! {
     ClusterService.Status(StatusRequest) -> StatusResponse;
     ClusterService.Members(MembersRequest) -> MembersResponse;
@@ -128,6 +140,18 @@ rpcs! {
     ShardService.SkipShard(SkipShardRequest) -> SkipShardResponse;
     ShardService.GetShard(GetShardRequest) -> GetShardResponse;
     ShardService.ListShards(ListShardsRequest) -> ListShardsResponse;
+    RunService.SetRunRetention(SetRunRetentionRequest) -> RunResponse from level 3;
+    LockService.Lock(LockRequest) -> GrantResponse from level 3, queued for wait_ms after waited_ms;
+    PoolService.CreatePool(CreatePoolRequest) -> PoolResponse from level 3;
+    PoolService.AddItems(AddItemsRequest) -> PoolResponse from level 3;
+    PoolService.RemoveItems(RemoveItemsRequest) -> PoolResponse from level 3;
+    PoolService.JoinPool(JoinPoolRequest) -> PoolResponse from level 3;
+    PoolService.LeavePool(LeavePoolRequest) -> PoolResponse from level 3;
+    PoolService.ReportItem(ReportItemRequest) -> PoolResponse from level 3;
+    PoolService.GetPool(GetPoolRequest) -> GetPoolResponse from level 3;
+    QuotaService.GetQuota(GetQuotaRequest) -> QuotasResponse from level 3;
+    QuotaService.ListQuotas(ListQuotasRequest) -> QuotasResponse from level 3;
+    QuotaService.SetQuotas(SetQuotasRequest) -> SetQuotasResponse from level 3;
 }
 
 /// A request that may use the connection's pipeline stream.

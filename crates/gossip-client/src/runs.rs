@@ -1,5 +1,7 @@
 //! RPCs of the run service.
 
+use std::time::Duration;
+
 use gossip_proto::v1;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use tonic::transport::Channel;
@@ -102,6 +104,17 @@ impl Client {
         let request = v1::SetRunLimitRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string(), limit };
         let response = self.unary(Kind::Mutation, request).await?;
         convert::run(response.run)
+    }
+
+    /// Sets how long the run is kept after it has ended, or from now if it has. `None` keeps it until it is deleted.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for less than a second; `LEVEL_TOO_LOW` below cluster level 3.
+    pub async fn set_run_retention(&self, op: OpId, run: &str, retention: Option<Duration>) -> Result<RunInfo, Error> {
+        let retention_ms = retention.map(convert::millis);
+        let request =
+            v1::SetRunRetentionRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string(), retention_ms };
+        convert::run(self.unary(Kind::Mutation, request).await?.run)
     }
 
     /// Deletes an ended run with its shards and op ids. If a response was lost and the retry finds no run, the call succeeds.

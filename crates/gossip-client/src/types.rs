@@ -1,6 +1,7 @@
 //! The types in requests and responses.
 
 use std::fmt;
+use std::time::Duration;
 
 use crate::clock::Moment;
 
@@ -211,6 +212,38 @@ pub struct RunLoad {
     pub limit: Option<u32>,
     /// The number of skipped shards. [`Counts::done`] includes them.
     pub skipped: u64,
+    /// Whether the run is a pool.
+    pub pool: bool,
+    /// How long the run is kept after it has ended. `None` keeps it until it is deleted.
+    pub retention: Option<Duration>,
+    /// The run's size, as quotas count it. `None` if the node's build is too old to report it.
+    pub bytes: Option<u64>,
+}
+
+/// A pool's members and counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PoolInfo {
+    /// Active, until the pool fails or is cancelled.
+    pub status: RunStatus,
+    /// The number of items, without those that are being removed.
+    pub items: u64,
+    /// The number of items without a live lease.
+    pub unowned: u64,
+    /// The workers, in the order in which they joined.
+    pub members: Vec<PoolMember>,
+}
+
+/// A worker of a pool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PoolMember {
+    /// The worker's id.
+    pub worker: String,
+    /// The most items that it takes, if it has a limit.
+    pub capacity: Option<u32>,
+    /// The number of its leases. Some may have expired.
+    pub held: u64,
 }
 
 /// A run's shard counts, by status.

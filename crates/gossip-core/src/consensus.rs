@@ -39,4 +39,4 @@ pub use frozen::Frozen;
 pub use group::Group;
 pub use incoming::BadMessage;
 pub use log::StartError;
-pub use machine::{Encoder, Garbage, RestoreError, Sink, StateMachine};
+pub use machine::{Encoder, Garbage, RestoreError, Sink, StateMachine, Turn};

@@ -4,7 +4,7 @@
 //!
 //! [`State`] validates a command (`check`) and finds its tenant and run (`state`). The run finds the shard, looks up
 //! the op id (`oplog`), checks the preconditions (`leases`, `runs`), and executes the command (`leases`, `runs`,
-//! `splits`).
+//! `splits`, `pool`). `tenants` creates and deletes runs, and `quota` limits them.
 
 pub mod answer;
 mod changes;
@@ -15,11 +15,14 @@ pub mod error;
 pub use crate::ids;
 pub mod inspect;
 mod invariants;
+mod item;
 mod leases;
 pub mod limits;
 mod machine;
 mod oplog;
 mod paged;
+mod pool;
+mod quota;
 pub mod range;
 mod reads;
 mod rules;
@@ -27,19 +30,22 @@ mod run;
 mod runs;
 mod shard;
 mod shards;
+mod size;
 mod snapshot;
 mod splits;
 mod state;
 mod succession;
+mod tenants;
 mod tree;
 mod waits;
 
 pub use answer::{Answer, Grant, Query, RunStatus, ShardStatus, ShardView, TenantQuery, View};
 pub use changes::Changes;
-pub use command::{Command, Cursor, LeaseRef, Op, ShardSpec};
+pub use command::{Command, Cursor, LeaseRef, Op, QuotaChange, ShardSpec};
 pub use error::Rejection;
 pub use ids::{Fence, Invalid, OpId, RunId, ShardId, Stamp, TenantId, WorkerId};
 pub use invariants::{Rule, Violation};
+pub use item::Item;
 pub use range::{Key, Range};
 pub use state::{State, Totals};
 pub use waits::WaitKey;

@@ -23,7 +23,7 @@ impl Invalid {
 }
 
 macro_rules! name {
-    ($(#[$doc:meta])* $name:ident, $max:expr, $extra:literal) => {
+    ($(#[$doc:meta])* $name:ident, $max:expr, $extra:literal $(, $reserved:expr)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub struct $name(Arc<str>);
@@ -35,13 +35,20 @@ macro_rules! name {
             /// Checks `text`: 1 to [`Self::MAX`] bytes of ASCII letters, digits and the punctuation
             #[doc = concat!("`", $extra, "`.")]
             pub fn parse(field: &str, text: &str) -> Result<Self, Invalid> {
-                check_name(field, text, Self::MAX, $extra)?;
+                Self::check(field, text)?;
                 Ok($name(text.into()))
             }
 
             /// Validates a name that bypassed [`Self::parse`], such as one deserialized from the log.
             pub fn recheck(&self, field: &str) -> Result<(), Invalid> {
-                check_name(field, &self.0, Self::MAX, $extra)
+                Self::check(field, &self.0)
+            }
+
+            fn check(field: &str, text: &str) -> Result<(), Invalid> {
+                $(if text == $reserved {
+                    return Ok(());
+                })?
+                check_name(field, text, Self::MAX, $extra)
             }
 
             /// The name as text.
@@ -81,7 +88,7 @@ name!(
 );
 name!(
     /// One pass over a key space, unique within its tenant.
-    RunId, 128, "._-"
+    RunId, 128, "._-", RunId::LOCKS
 );
 name!(
     /// A holder of leases; often a host or pod name.
@@ -93,7 +100,22 @@ name!(
     ShardId, 160, "._-:~"
 );
 
+impl RunId {
+    /// The name of the run whose shards are a tenant's locks. It is the only name with an `@`.
+    pub const LOCKS: &str = "@locks";
+
+    /// Whether this is [`Self::LOCKS`].
+    pub fn is_locks(&self) -> bool {
+        self.as_str() == Self::LOCKS
+    }
+}
+
 impl ShardId {
+    /// The name in the record of a deleted shard. No request can contain it.
+    pub(crate) fn vacant() -> Self {
+        ShardId("".into())
+    }
+
     /// The maximum length of a caller-supplied root shard name, in bytes.
     pub const MAX_ROOT: usize = 128;
 

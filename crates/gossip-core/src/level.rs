@@ -9,6 +9,7 @@
 //! | 0 | the behaviour of version 0.1.0 |
 //! | 1 | snapshots record their level; a shard records its grant and checkpoint times; claims take the least recently granted shard; a deletion records its log index; membership changes that carry an op id are remembered; a node keeps its log in a journal beside the database |
 //! | 2 | a run can have a lease limit; a parked shard can be skipped |
+//! | 3 | byte quotas; quotas can be changed; a run can have a retention time; pools and locks |
 //!
 //! The newest level may change until it is released. After that, a change needs a new level.
 
@@ -22,13 +23,16 @@ pub struct Level(pub u32);
 
 impl Level {
     /// The highest cluster level that this build supports.
-    pub const NEWEST: Level = Level(2);
+    pub const NEWEST: Level = Level(3);
 
     /// The first cluster level at which snapshots record their cluster level.
     pub(crate) const FIRST_NAMED: Level = Level(1);
 
     /// The first cluster level with lease limits and skipped shards.
     pub(crate) const LIMITS_AND_SKIPS: Level = Level(2);
+
+    /// The first cluster level with byte quotas, retention, pools and locks.
+    pub const QUOTAS_AND_POOLS: Level = Level(3);
 
     /// Whether shards record grant and checkpoint times, and claims use them.
     pub(crate) fn records_timing(self) -> bool {

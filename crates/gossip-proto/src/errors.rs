@@ -81,7 +81,12 @@ const NO: Option<bool> = Some(false);
 /// `Reason` and the table in `docs/reference.md`.
 pub const REASONS: &[Reason] = &[
     row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "fix the field that `field` names"),
-    row("LIMIT_EXCEEDED", Code::ResourceExhausted, YES, "ask for at most `max`"),
+    row(
+        "LIMIT_EXCEEDED",
+        Code::ResourceExhausted,
+        YES,
+        "ask for at most `max`. At a quota, delete ended runs or raise it",
+    ),
     row("OP_ID_CONFLICT", Code::AlreadyExists, YES, "use a new op id for each new request"),
     row("RUN_NOT_FOUND", Code::NotFound, YES, "check the tenant and run. After a retried delete, this means success")
         .lease_lost(),
@@ -138,6 +143,7 @@ pub const REASONS: &[Reason] = &[
     row("UNAUTHENTICATED", Code::Unauthenticated, YES, "present a valid certificate or token"),
     row("FORBIDDEN", Code::PermissionDenied, YES, "ask an operator for the role that the message names"),
     row("LEVEL_TOO_LOW", Code::FailedPrecondition, YES, "upgrade and start every node, without `--hold-level`"),
+    row("WRONG_RUN_KIND", Code::FailedPrecondition, YES, "use the calls for pools on pools, and only there"),
 ];
 
 /// The row with this name.

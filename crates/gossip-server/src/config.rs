@@ -146,12 +146,16 @@ pub struct NodeArgs {
     /// Take a snapshot after this many log entries
     #[arg(long, env = "GOSSIP_SNAPSHOT_ENTRIES", default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(100..=10_000_000))]
     pub snapshot_entries: u64,
-    /// Take a snapshot after this many MiB of log entries
+    /// Take a snapshot after this many MiB of log entries. At most a sixteenth of the memory
     #[arg(long, env = "GOSSIP_SNAPSHOT_MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=65_536))]
     pub snapshot_mib: u64,
-    /// The size of each memory budget: arriving requests, mutations and reads
+    /// The size of each memory budget: arriving requests, mutations and reads. At most a sixteenth of the memory
     #[arg(long, env = "GOSSIP_IN_FLIGHT_MIB", default_value_t = IN_FLIGHT_MIB, value_parser = clap::value_parser!(u32).range(16..=2_047))]
     pub in_flight_mib: u32,
+    /// The memory that this node may use. The default byte quota follows the smallest node's [default: the limit of the
+    /// machine or the cgroup]
+    #[arg(long, env = "GOSSIP_MEMORY_MIB", value_parser = clap::value_parser!(u64).range(128..=1 << 30))]
+    pub memory_mib: Option<u64>,
     /// Keep the cluster from rising above this level, so that you can roll back
     #[arg(long, env = "GOSSIP_HOLD_LEVEL", value_name = "LEVEL")]
     pub hold_level: Option<u32>,
@@ -223,6 +227,8 @@ pub struct Settings {
     pub group: Config,
     /// The quotas of a new cluster.
     pub quotas: Quotas,
+    /// The memory that this node may use, if known.
+    pub memory_bytes: Option<u64>,
     /// The size of each memory budget: arriving requests, mutations and reads.
     pub in_flight_bytes: u32,
     /// The file that skews the clocks in tests.
@@ -317,6 +323,7 @@ impl NodeArgs {
             snapshot_entries: defaults.snapshot_entries,
             snapshot_mib: defaults.snapshot_bytes >> 20,
             in_flight_mib: IN_FLIGHT_MIB,
+            memory_mib: None,
             hold_level: None,
             shards_per_tenant,
             runs_per_tenant,
@@ -392,6 +399,11 @@ impl NodeArgs {
         let auth = self.auth.build(&id, planted)?;
         let defaults = Config::default();
         let tuning = self.tuning.unwrap_or_default();
+        let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::memory_limit::detect);
+        // On a small node, the log and the requests must leave most of the memory to the state.
+        let largest_mib = memory_bytes.map_or(u64::MAX, |bytes| (bytes >> 24).max(16));
+        let snapshot_bytes = self.snapshot_mib.min(largest_mib) << 20;
+        let in_flight_bytes = self.in_flight_mib.min(u32::try_from(largest_mib).unwrap_or(u32::MAX)) << 20;
         let election_ticks = u32::try_from(defaults.election_ticks).unwrap_or(10);
         Ok(Settings {
             id,
@@ -407,14 +419,14 @@ impl NodeArgs {
                 tick: Duration::from_millis(self.election_timeout_ms) / election_ticks,
                 snapshot_entries: self.snapshot_entries,
                 driver_encodes: true,
-                snapshot_bytes: self.snapshot_mib << 20,
+                snapshot_bytes,
                 keep_entries: defaults.keep_entries.min(self.snapshot_entries / 2),
-                keep_bytes: (self.snapshot_mib << 20) / 4,
-                catch_up_bytes: 4 * (self.snapshot_mib << 20),
+                keep_bytes: snapshot_bytes / 4,
+                catch_up_bytes: 4 * snapshot_bytes,
                 // The driver enforces these limits for each tenant. The core's would reject every tenant's requests.
                 max_in_flight: usize::MAX,
                 max_waiters: usize::MAX,
-                max_uncommitted_bytes: 2 * (u64::from(self.in_flight_mib) << 20),
+                max_uncommitted_bytes: 2 * u64::from(in_flight_bytes),
                 // The read timeout is long enough for an election, and short enough that a client with a one-second
                 // timeout receives the error reason.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),
@@ -424,7 +436,8 @@ impl NodeArgs {
                 ..defaults
             },
             quotas: Quotas { shards_per_tenant: self.shards_per_tenant, runs_per_tenant: self.runs_per_tenant },
-            in_flight_bytes: self.in_flight_mib << 20,
+            memory_bytes,
+            in_flight_bytes,
             clock_control: self.clock_control,
             tuning,
             detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),

@@ -34,6 +34,10 @@ fn set(page: &StatusPage) {
     gauge!("gossip_raft_log_bytes").set(status.log_bytes as f64);
     gauge!("gossip_raft_snapshot_index").set(status.snapshot as f64);
     gauge!("gossip_runs").set(totals.runs as f64);
+    gauge!("gossip_state_bytes").set(totals.bytes as f64);
+    gauge!("gossip_state_quota_bytes").set(totals.byte_quota.map_or(f64::INFINITY, |bytes| bytes as f64));
+    gauge!("gossip_tenant_quota_ratio").set(totals.fullest_tenant as f64 / 1_000.0);
+    gauge!("gossip_unowned_items").set(totals.unowned_items as f64);
     gauge!("gossip_leases").set(totals.leases as f64);
     gauge!("gossip_op_log_entries").set(totals.op_log_entries as f64);
     let counts = totals.by_status;

@@ -109,6 +109,11 @@ impl Gossip {
         Ok((gossip, packets, known))
     }
 
+    /// Publishes an entry that does not depend on the node's status.
+    pub fn announce(&mut self, key: &str, value: String) {
+        self.handle(Input::Publish { key: key.into(), value });
+    }
+
     /// Runs until `leaving` is set and the departure is announced.
     pub async fn run(mut self, mut leaving: watch::Receiver<bool>) {
         let mut statuses = statuses(self.core.clone());

@@ -18,6 +18,7 @@ pub mod join;
 pub mod levels;
 mod load;
 mod log_throttle;
+mod memory_limit;
 pub mod moves;
 pub mod node;
 mod port;
@@ -27,6 +28,7 @@ mod signals;
 mod status;
 pub mod store;
 pub mod telemetry;
+mod ticks;
 pub mod transport;
 pub mod tuning;
 

@@ -8,8 +8,11 @@ use gossip_core::consensus::{Change, Member, Role};
 use gossip_proto::FILE_DESCRIPTOR_SET;
 use gossip_proto::pipeline::LARGEST_CALL;
 use gossip_proto::v1::cluster_service_server::ClusterServiceServer;
+use gossip_proto::v1::lock_service_server::LockServiceServer;
 use gossip_proto::v1::peer_service_server::PeerServiceServer;
 use gossip_proto::v1::pipeline_service_server::PipelineServiceServer;
+use gossip_proto::v1::pool_service_server::PoolServiceServer;
+use gossip_proto::v1::quota_service_server::QuotaServiceServer;
 use gossip_proto::v1::run_service_server::RunServiceServer;
 use gossip_proto::v1::shard_service_server::ShardServiceServer;
 use tokio::sync::mpsc::Receiver;
@@ -38,13 +41,14 @@ use crate::memory::{MemoryBudget, SMALL};
 use crate::moves;
 use crate::port::Port;
 use crate::server::{
-    AuthMiddleware, Cluster, Forwarder, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, ServiceState,
-    Shards, Startup, finished,
+    AuthMiddleware, Cluster, Forwarder, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, Pools, Quotas, RequestMemory, Runs,
+    ServiceState, Shards, Startup, finished,
 };
 use crate::signals::Signals;
 use crate::status;
 use crate::store::{IdentityFile, watch_size};
 use crate::telemetry;
+use crate::ticks;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
 /// How long a shutdown waits for the leadership transfer and the last responses.
@@ -122,8 +126,12 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let shutdown = Shutdown { draining: watch::channel(false).0, closing: watch::channel(false).0 };
     let clock = Clock::new(settings.clock_control.clone());
     let own = (&local, settings.address.as_str());
-    let (gossip, packets, gossip_view) =
+    let (mut gossip, packets, gossip_view) =
         Gossip::new(own, &members, clock, settings.planted, outbound, core.clone()).map_err(Exit::Fatal)?;
+    if let Some(bytes) = settings.memory_bytes {
+        gossip.announce(ticks::MEMORY, bytes.to_string());
+    }
+    tokio::spawn(ticks::propose(core.clone(), gossip_view.clone()));
     tokio::spawn(gossip.run(shutdown.draining.subscribe()));
     let store_bytes = watch_size(settings.data.clone());
     if metrics.is_some() {
@@ -283,6 +291,9 @@ fn add_services(routes: Routes, inbound: Inbound, gate: ServiceState, cluster: C
     routes
         .add_service(RunServiceServer::new(Runs(gate.clone())).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(PipelineServiceServer::new(Shards(gate.clone())).max_decoding_message_size(LARGEST_CALL))
+        .add_service(PoolServiceServer::new(Pools(gate.clone())).max_decoding_message_size(LARGEST_REQUEST))
+        .add_service(LockServiceServer::new(Pools(gate.clone())))
+        .add_service(QuotaServiceServer::new(Quotas(gate.clone())))
         .add_service(ShardServiceServer::new(Shards(gate)))
         .add_service(ClusterServiceServer::new(cluster))
         .add_service(PeerServiceServer::new(inbound).max_decoding_message_size(MAX_MESSAGE))

@@ -7,6 +7,13 @@ macro_rules! fresh {
     };
 }
 
+/// The [`Target`] of a mutation's request.
+macro_rules! target {
+    ($auth:ident, $request:ident) => {
+        Target { auth: &$auth, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
+    };
+}
+
 mod backup;
 mod cluster;
 mod convert;
@@ -14,6 +21,8 @@ mod error;
 mod forward;
 mod malformed;
 mod pipeline;
+mod pools;
+mod quotas;
 mod request_memory;
 mod response_memory;
 mod runs;
@@ -22,6 +31,8 @@ mod startup;
 
 pub use cluster::Cluster;
 pub use forward::{AuthMiddleware, Forwarder, MAX_HEADERS_WITH_TOKEN};
+pub use pools::Pools;
+pub use quotas::Quotas;
 pub use request_memory::{LARGEST_REQUEST, RequestMemory};
 pub use runs::Runs;
 pub use shards::Shards;
@@ -225,6 +236,9 @@ fn read_name(query: &Query) -> &'static str {
         Query::Runs { .. } => "list-runs",
         Query::Shard { .. } => "get-shard",
         Query::Shards { .. } => "list-shards",
+        Query::Quota => "get-quota",
+        Query::Quotas { .. } => "list-quotas",
+        Query::Pool { .. } => "get-pool",
     }
 }
 

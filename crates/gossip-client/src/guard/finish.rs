@@ -34,7 +34,7 @@ impl LeaseGuard {
         let op = self.client.op_id();
         let how = match how {
             Finish::Complete => None,
-            Finish::Park(reason) => Some(cut(reason)),
+            Finish::Park(reason) => Some(shortened_reason(reason)),
         };
         loop {
             let outcome = match &how {
@@ -51,7 +51,7 @@ impl LeaseGuard {
     }
 }
 
-fn cut(mut reason: String) -> String {
+pub(crate) fn shortened_reason(mut reason: String) -> String {
     const MORE: &str = "…";
     if reason.len() > LONGEST_REASON {
         let fits = |at: &usize| reason.is_char_boundary(*at);
@@ -68,9 +68,9 @@ mod tests {
 
     #[test]
     fn a_long_reason_is_cut_between_characters() {
-        assert_eq!(cut("x".repeat(LONGEST_REASON)).len(), LONGEST_REASON);
+        assert_eq!(shortened_reason("x".repeat(LONGEST_REASON)).len(), LONGEST_REASON);
         for text in ["ä".repeat(600), format!("x{}", "ä".repeat(600))] {
-            let cut = cut(text);
+            let cut = shortened_reason(text);
             assert!(
                 cut.ends_with("ä…") && cut.len() <= LONGEST_REASON && cut.len() > LONGEST_REASON - 5,
                 "{}",

@@ -1,6 +1,7 @@
 //! The interface of a replicated state machine.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,6 +45,17 @@ pub trait StateMachine: Debug {
     /// `None` if the result is final.
     fn blocked_on(&self, command: &Self::Command, answer: &Self::Answer) -> Option<(Self::WaitKey, Stamp)>;
 
+    /// `Some` if the command must not overtake the commands that already wait for its resource.
+    fn turn(&self, _: &Self::Command) -> Option<Turn<Self::WaitKey>> {
+        None
+    }
+
+    /// The resource that this command frees if it succeeds. Its first waiter is proposed right after the command, so that both
+    /// commit together.
+    fn will_release(&self, _: &Self::Command) -> Option<Self::WaitKey> {
+        None
+    }
+
     /// The keys whose waiters should be retried after this result. Keys that are not among `_waiting` may be left out.
     fn released_by(
         &self,
@@ -82,6 +94,17 @@ pub trait StateMachine: Debug {
 
     /// Frees a value whose size grows with the state. A large state machine does this on another thread.
     fn discard(&self, _: Garbage) {}
+}
+
+/// Describes a command that is served in the order of its arrival. See [`StateMachine::turn`].
+#[derive(Clone, Debug)]
+pub struct Turn<K> {
+    /// The resource.
+    pub key: K,
+    /// How long the caller had waited before this request.
+    pub waited: Duration,
+    /// When the resource becomes free, unless it is released or renewed first.
+    pub free_at: Stamp,
 }
 
 /// A value that is no longer needed and is slow to free.

@@ -51,6 +51,8 @@ pub enum Answer {
     },
     /// The result of skipping a shard.
     Skipped,
+    /// The result of a mutation that returns no data.
+    Done,
 }
 
 /// A lease as granted.
@@ -170,6 +172,64 @@ pub struct RunSummary {
     pub limit: Option<u32>,
     /// The number of live leases as of the last applied entry. Only reads report it.
     pub leased: Option<u64>,
+    /// Whether the run is a pool.
+    pub pool: bool,
+    /// How long the run is kept after it has ended. Only reads report it.
+    pub retention_ms: Option<u64>,
+    /// The run's size. Only reads report it.
+    pub bytes: Option<u64>,
+}
+
+/// Amounts of the three things that quotas limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amounts {
+    /// The size of runs.
+    pub bytes: Option<u64>,
+    /// The number of shards, including finished ones.
+    pub shards: Option<u64>,
+    /// The number of runs, including ended ones.
+    pub runs: Option<u64>,
+}
+
+/// The use and the quotas of the cluster and of some tenants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuotasView {
+    /// The size of all runs.
+    pub cluster_bytes: u64,
+    /// The limit on that size.
+    pub cluster_quota: Option<u64>,
+    /// The quotas of a tenant that has none of its own.
+    pub tenant_default: Amounts,
+    /// Each tenant with its use and its quotas.
+    pub tenants: Vec<(TenantId, Amounts, Amounts)>,
+    /// Whether there is another page.
+    pub more: bool,
+}
+
+/// What a pool's workers need to compute their shares.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolView {
+    /// The run's status.
+    pub status: RunStatus,
+    /// The number of items, without those that are being removed.
+    pub items: u64,
+    /// The number of items without a live lease.
+    pub unowned: u64,
+    /// The members, in the order in which they joined.
+    pub members: Vec<PoolMember>,
+    /// The caller's shards whose items are being removed.
+    pub removing: Vec<ShardId>,
+}
+
+/// A member of a pool.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolMember {
+    /// The worker.
+    pub worker: WorkerId,
+    /// The most items that it takes.
+    pub capacity: Option<u32>,
+    /// The number of its recorded leases, some of which may have expired.
+    pub held: u64,
 }
 
 /// A tenant's runs and shards.
@@ -290,6 +350,22 @@ pub enum Query {
         /// The page size, from 1 to [`super::limits::MAX_PAGE`].
         limit: usize,
     },
+    /// The use and the quotas of the caller's tenant.
+    Quota,
+    /// Those of the tenants that have runs or quotas of their own, by name, regardless of the caller's tenant. For operators.
+    Quotas {
+        /// List only the tenants after this one.
+        after: Option<TenantId>,
+        /// The page size, from 1 to [`super::limits::MAX_PAGE`].
+        limit: usize,
+    },
+    /// A pool's members and counts.
+    Pool {
+        /// The pool.
+        run: RunId,
+        /// The worker whose items that are being removed are listed.
+        worker: Option<WorkerId>,
+    },
 }
 
 impl Query {
@@ -300,8 +376,8 @@ impl Query {
                 limit.saturating_mul(MAX_METADATA).min(MAX_PAGE_BYTES)
             }
             // Each row has a name and a few numbers.
-            Query::Tenants { limit, .. } => limit.saturating_mul(256),
-            Query::Run { .. } | Query::Shard { .. } => 0,
+            Query::Tenants { limit, .. } | Query::Quotas { limit, .. } => limit.saturating_mul(256),
+            Query::Run { .. } | Query::Shard { .. } | Query::Quota | Query::Pool { .. } => 0,
         }
     }
 }
@@ -334,4 +410,8 @@ pub enum View {
         /// Whether there is another page.
         more: bool,
     },
+    /// The result of [`Query::Quota`] and [`Query::Quotas`].
+    Quotas(QuotasView),
+    /// The result of [`Query::Pool`].
+    Pool(PoolView),
 }

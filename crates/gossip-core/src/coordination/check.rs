@@ -3,8 +3,10 @@
 use super::command::{Command, Cursor, LeaseRef, Op, ShardSpec};
 use super::error::Rejection;
 use super::ids::Invalid;
+use super::item::Item;
 use super::limits::{
     MAX_CHILDREN, MAX_CURSOR_TOKEN, MAX_KEY, MAX_LEASE_MS, MAX_METADATA, MAX_REASON, MAX_ROOTS, MIN_LEASE_MS,
+    MIN_RETENTION_MS,
 };
 use super::range::{Key, Range};
 use crate::mutants::{Mutant, Planted};
@@ -28,6 +30,10 @@ impl Command {
     pub fn check_with(&self, planted: Planted) -> Checked {
         self.tenant.recheck("tenant")?;
         self.run.recheck("run")?;
+        let is_lock = matches!(self.op, Op::Lock { .. });
+        if self.run.is_locks() != is_lock && (is_lock || !matches!(self.op, Op::Renew { .. } | Op::Release { .. })) {
+            return invalid("run", "the run @locks has only the calls Lock, Renew and Release");
+        }
         if let Some(lease) = self.op.lease() {
             check_lease(lease)?;
         }
@@ -35,15 +41,16 @@ impl Command {
             Op::CreateRun { metadata } => at_most(|| "metadata".into(), MAX_METADATA, metadata.len()),
             Op::RegisterShards { shards, .. } => check_shards(shards),
             Op::StartRun | Op::CompleteRun | Op::DeleteRun | Op::SetRunLimit { .. } | Op::Release { .. } => Ok(()),
-            Op::FailRun { reason } | Op::CancelRun { reason } | Op::Park { reason, .. } => {
-                at_most(|| "reason".into(), MAX_REASON, reason.len())
-            }
+            Op::FailRun { reason }
+            | Op::CancelRun { reason }
+            | Op::Park { reason, .. }
+            | Op::ReportItem { reason, .. } => at_most(|| "reason".into(), MAX_REASON, reason.len()),
             Op::Acquire { shard, worker, lease_ms } => {
                 shard.recheck("shard")?;
                 worker.recheck("worker")?;
                 check_length(*lease_ms, planted)
             }
-            Op::Claim { worker, lease_ms } => {
+            Op::Claim { worker, lease_ms } | Op::JoinPool { worker, lease_ms, .. } => {
                 worker.recheck("worker")?;
                 check_length(*lease_ms, planted)
             }
@@ -53,6 +60,24 @@ impl Command {
             Op::Unpark { shard } | Op::Skip { shard } => Ok(shard.recheck("shard")?),
             Op::SplitReplace { cuts, .. } => check_cuts(cuts),
             Op::SplitResidual { at, .. } => check_key(|| "at".into(), at),
+            Op::SetRunRetention { retention_ms: Some(ms) } if *ms < MIN_RETENTION_MS => {
+                invalid("retention_ms", format!("must be at least {MIN_RETENTION_MS}, got {ms}"))
+            }
+            Op::SetRunRetention { .. } | Op::SetQuotas(_) | Op::Tick { .. } => Ok(()),
+            Op::CreatePool { metadata, items } => {
+                at_most(|| "metadata".into(), MAX_METADATA, metadata.len())?;
+                check_items(items)
+            }
+            Op::AddItems { items } | Op::RemoveItems { items } if items.is_empty() => {
+                invalid("items", "must contain at least one item")
+            }
+            Op::AddItems { items } | Op::RemoveItems { items } => check_items(items),
+            Op::LeavePool { worker } => Ok(worker.recheck("worker")?),
+            Op::Lock { name, worker, lease_ms, .. } => {
+                check_item(|| "name".into(), name)?;
+                worker.recheck("worker")?;
+                check_length(*lease_ms, planted)
+            }
         }
     }
 }
@@ -91,6 +116,18 @@ fn check_key(field: impl Fn() -> String, key: &Key) -> Checked {
         return invalid(field(), "must not be empty");
     }
     at_most(field, MAX_KEY, key.len())
+}
+
+fn check_item(field: impl Fn() -> String, item: &Item) -> Checked {
+    if item.0.is_empty() {
+        return invalid(field(), "must not be empty");
+    }
+    at_most(field, MAX_METADATA, item.0.len())
+}
+
+fn check_items(items: &[Item]) -> Checked {
+    at_most(|| "items".into(), MAX_ROOTS, items.len())?;
+    items.iter().enumerate().try_for_each(|(i, item)| check_item(|| format!("items[{i}]"), item))
 }
 
 fn check_cuts(cuts: &[Key]) -> Checked {

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::ids::{Fence, OpId, RunId, ShardId, TenantId, WorkerId};
+use super::item::Item;
 use super::range::{Key, Range};
 
 /// One mutation with its idempotency key.
@@ -133,6 +134,85 @@ pub enum Op {
         /// The shard.
         shard: ShardId,
     },
+    /// Sets how long the run is kept after it has ended. This and all later operations require cluster level 3.
+    SetRunRetention {
+        /// `None` keeps it until it is deleted.
+        retention_ms: Option<u64>,
+    },
+    /// Changes quotas. The command's run is ignored.
+    SetQuotas(QuotaChange),
+    /// The leader's own entry. It advances the lease clock, so that things expire in an idle cluster too. The command's tenant,
+    /// run and op id are ignored.
+    Tick {
+        /// The cluster's default byte quota, or 0 for none.
+        default_quota: u64,
+    },
+    /// Creates an Active pool.
+    CreatePool {
+        /// Opaque to the service.
+        #[serde(with = "crate::bytes")]
+        metadata: Vec<u8>,
+        /// The first items.
+        items: Vec<Item>,
+    },
+    /// Adds items to a pool.
+    AddItems {
+        /// All or none are added.
+        items: Vec<Item>,
+    },
+    /// Removes items from a pool, each as soon as it has no live lease.
+    RemoveItems {
+        /// All or none are removed.
+        items: Vec<Item>,
+    },
+    /// Starts or extends a worker's membership of a pool.
+    JoinPool {
+        /// The worker.
+        worker: WorkerId,
+        /// The membership's duration, measured from now.
+        lease_ms: u64,
+        /// The most items that the worker takes.
+        capacity: Option<u32>,
+    },
+    /// Ends a worker's membership of a pool.
+    LeavePool {
+        /// The worker.
+        worker: WorkerId,
+    },
+    /// Sets the reason of a pool's shard.
+    ReportItem {
+        /// The lease.
+        lease: LeaseRef,
+        /// Why the work on the item fails, or empty.
+        reason: String,
+    },
+    /// Acquires a lock. The command's run is [`RunId::LOCKS`].
+    Lock {
+        /// The lock's name.
+        name: Item,
+        /// The worker that will hold the lease.
+        worker: WorkerId,
+        /// The lease duration, on the lease clock.
+        lease_ms: u64,
+        /// How long the caller has waited before. Only the leader's queue uses it. It is not encoded, so it may differ in a retry.
+        #[serde(skip)]
+        waited_ms: u64,
+    },
+}
+
+/// New values of quotas. `None` leaves a quota unchanged, and 0 restores its default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuotaChange {
+    /// Whether `bytes`, `shards` and `runs` apply to the command's tenant, instead of every tenant.
+    pub is_for_tenant: bool,
+    /// The limit on the size of all runs.
+    pub cluster_bytes: Option<u64>,
+    /// The limit on the size of a tenant's runs.
+    pub bytes: Option<u64>,
+    /// The limit on a tenant's shards.
+    pub shards: Option<u64>,
+    /// The limit on a tenant's runs.
+    pub runs: Option<u64>,
 }
 
 /// A root shard to register.
@@ -199,6 +279,7 @@ impl Op {
             | Op::Release { lease }
             | Op::Complete { lease, .. }
             | Op::Park { lease, .. }
+            | Op::ReportItem { lease, .. }
             | Op::SplitReplace { lease, .. }
             | Op::SplitResidual { lease, .. } => Some(lease),
             _ => None,
@@ -208,9 +289,14 @@ impl Op {
     /// The requesting worker, if the operation has one.
     pub fn worker(&self) -> Option<&WorkerId> {
         match self {
-            Op::Acquire { worker, .. } | Op::Claim { worker, .. } => Some(worker),
+            Op::Acquire { worker, .. } | Op::Claim { worker, .. } | Op::Lock { worker, .. } => Some(worker),
             _ => self.lease().map(|l| &l.worker),
         }
+    }
+
+    /// Whether the operation changes the items or members of an existing pool.
+    pub fn changes_pool(&self) -> bool {
+        matches!(self, Op::AddItems { .. } | Op::RemoveItems { .. } | Op::JoinPool { .. } | Op::LeavePool { .. })
     }
 
     /// The new cursor, if the operation has one.
@@ -244,6 +330,16 @@ impl Op {
             Op::SplitResidual { .. } => "split-residual",
             Op::SetRunLimit { .. } => "set-run-limit",
             Op::Skip { .. } => "skip",
+            Op::SetRunRetention { .. } => "set-run-retention",
+            Op::SetQuotas(_) => "set-quotas",
+            Op::Tick { .. } => "tick",
+            Op::CreatePool { .. } => "create-pool",
+            Op::AddItems { .. } => "add-items",
+            Op::RemoveItems { .. } => "remove-items",
+            Op::JoinPool { .. } => "join-pool",
+            Op::LeavePool { .. } => "leave-pool",
+            Op::ReportItem { .. } => "report-item",
+            Op::Lock { .. } => "lock",
         }
     }
 }

@@ -137,6 +137,26 @@ pub enum Rejection {
         /// Whether the request was a claim.
         is_claim: bool,
     },
+    /// The operation is only for pools, or not for pools.
+    #[error("{}", if *is_pool { "the run is a pool, whose items never finish or split" } else { "the run is not a pool" })]
+    WrongRunKind {
+        /// Whether the run is a pool.
+        is_pool: bool,
+    },
+    /// An item is in the pool already, or twice in the request.
+    #[error("the item {item} is already in the pool, or is listed twice")]
+    ItemExists {
+        /// The item's shard.
+        shard: String,
+        /// The start of the item, quoted.
+        item: String,
+    },
+    /// An item is not in the pool, or is twice in the request.
+    #[error("the item {item} is not in the pool, or is listed twice")]
+    ItemNotFound {
+        /// The start of the item, quoted.
+        item: String,
+    },
 }
 
 fn describe_limit(limit: u32) -> String {
@@ -166,8 +186,8 @@ impl Rejection {
             Rejection::RunEnded { .. } => "RUN_ENDED",
             Rejection::RunUnfinished { .. } => "RUN_UNFINISHED",
             Rejection::RunNotEnded { .. } => "RUN_NOT_ENDED",
-            Rejection::ShardNotFound => "SHARD_NOT_FOUND",
-            Rejection::ShardExists { .. } => "SHARD_EXISTS",
+            Rejection::ShardNotFound | Rejection::ItemNotFound { .. } => "SHARD_NOT_FOUND",
+            Rejection::ShardExists { .. } | Rejection::ItemExists { .. } => "SHARD_EXISTS",
             Rejection::ShardOverlap { .. } => "SHARD_OVERLAP",
             Rejection::ShardTerminal { .. } => "SHARD_TERMINAL",
             Rejection::ShardParked => "SHARD_PARKED",
@@ -180,6 +200,7 @@ impl Rejection {
             Rejection::CursorRegression => "CURSOR_REGRESSION",
             Rejection::CursorOutOfRange => "CURSOR_OUT_OF_RANGE",
             Rejection::SplitPointInvalid { .. } => "SPLIT_POINT_INVALID",
+            Rejection::WrongRunKind { .. } => "WRONG_RUN_KIND",
             // Reuse two existing error reasons, because clients that predate lease limits already wait and retry after them.
             Rejection::RunAtLimit { is_claim: false, .. } => "LEASE_HELD",
             Rejection::RunAtLimit { is_claim: true, .. } => "NO_SHARD_FREE",

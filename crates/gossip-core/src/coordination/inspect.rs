@@ -80,7 +80,7 @@ impl RunRef<'_> {
 
     /// The number of shards, including those that were split.
     pub fn shard_count(&self) -> usize {
-        self.run.shards.len()
+        self.run.shards.count() as usize
     }
 
     /// Copies the run. This clones one pointer for each page of shard records.
@@ -98,7 +98,7 @@ impl FrozenRun {
     pub fn leaves(&self) -> impl Iterator<Item = ShardRef<'_>> {
         // Ending a run cancels its unfinished shards without rewriting their records.
         let is_aborted = matches!(self.summary.status, RunStatus::Failed | RunStatus::Cancelled);
-        self.records.iter().filter(|shard| shard.status != ShardStatus::Split).map(move |shard| {
+        self.records.iter().filter(|shard| shard.status != ShardStatus::Split && !shard.is_vacant()).map(move |shard| {
             let status = if is_aborted && !shard.status.is_terminal() { ShardStatus::Cancelled } else { shard.status };
             let lease = shard.lease.as_ref().filter(|_| status == ShardStatus::Active);
             ShardRef {

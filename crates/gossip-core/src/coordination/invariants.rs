@@ -5,10 +5,11 @@ use std::fmt;
 
 use super::answer::{ShardCounts, ShardStatus};
 use super::ids::{Fence, RunId, ShardId, TenantId};
-use super::limits::{MAX_ROOTS, OP_LOG_PER_SHARD};
+use super::limits::{MAX_ITEMS, MAX_ROOTS, OP_LOG_PER_SHARD};
 use super::range::{Key, Range};
 use super::run::Run;
 use super::shard::Shard;
+use super::size::ShardSizes;
 use super::state::State;
 use crate::mutants::Planted;
 
@@ -87,7 +88,7 @@ impl State {
         self.check_idle()?;
         for (tenant_name, tenant) in &self.data.tenants {
             // Computed once per tenant, because a tenant may have thousands of runs.
-            let shards = tenant.runs.values().map(|run| run.shards.len() as u64).sum();
+            let shards = tenant.runs.values().map(|run| run.shards.count()).sum();
             for (run_name, run) in &tenant.runs {
                 check_run((tenant.shards, shards), run, self.planted).map_err(
                     |RunViolation { rule, shard, what }| Violation {
@@ -121,6 +122,7 @@ fn check_run((recorded, actual): (u64, u64), run: &Run, planted: Planted) -> Che
         format!("the tenant has {actual} shards, but its count is {recorded}")
     })?;
     check_references(run)?;
+    check_deletions(run)?;
     for shard in run.shards.iter() {
         check_shard(run, &shard, planted)?;
     }
@@ -162,10 +164,24 @@ fn check_references(run: &Run) -> Checked {
             run.log.evictable()
         )
     })?;
-    let named = (0..).zip(&shards).all(|(slot, shard)| run.shards.find(&shard.name) == Some(slot));
+    let named = (0..).zip(&shards).all(|(slot, shard)| shard.is_vacant() || run.shards.find(&shard.name) == Some(slot));
     ensure(named, Rule::Bookkeeping, None, || "the name index does not match the shards".into())?;
     let roots = run.roots.len();
-    ensure(roots <= MAX_ROOTS, Rule::Bookkeeping, None, || format!("too many root shards: {roots}"))
+    let most = if run.pool.is_some() { MAX_ITEMS } else { MAX_ROOTS };
+    ensure(roots <= most, Rule::Bookkeeping, None, || format!("too many root shards: {roots}"))
+}
+
+/// Only ended runs, and the existing shards of pools and locks, are scheduled for deletion.
+fn check_deletions(run: &Run) -> Checked {
+    ensure(run.deletion.is_none() || run.status.is_terminal(), Rule::Ending, None, || {
+        format!("the run is scheduled for deletion, but is {}", run.status.name())
+    })?;
+    let exists = |slot: &u32| (*slot as usize) < run.shards.len() && !run.shards.records[*slot as usize].is_vacant();
+    let is_valid = match &run.pool {
+        Some(pool) => run.children == 0 && pool.deletions.keys().all(exists),
+        None => run.shards.count() == run.shards.len() as u64,
+    };
+    ensure(is_valid, Rule::Bookkeeping, None, || "a shard is deleted that cannot be".into())
 }
 
 fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
@@ -197,10 +213,14 @@ fn check_counts(run: &Run) -> Checked {
     let mut counts = ShardCounts::default();
     let mut highest = Fence::default();
     for shard in run.shards.iter() {
-        *counts.of(shard.status) += 1;
+        *counts.of(shard.status) += u64::from(!shard.is_vacant());
         counts.skipped += u64::from(shard.skipped);
         highest = highest.max(shard.fence);
     }
+    let sizes = ShardSizes::of_all(run.shards.records.iter());
+    ensure(sizes == run.shards.sizes, Rule::Bookkeeping, None, || {
+        format!("the shards' sizes are {sizes:?}, but the index has {:?}", run.shards.sizes)
+    })?;
     let found = (counts, highest);
     let indexed = (run.shards.counts(), run.shards.highest_fence());
     ensure(found == indexed, Rule::Bookkeeping, None, || {
@@ -225,9 +245,10 @@ fn check_claims(run: &Run) -> Checked {
 
 /// The leaves, which are all shards that are not Split, cover each key of the roots exactly once.
 fn check_coverage(run: &Run) -> Checked {
-    let leaves = run.shards.records.iter().filter(|shard| shard.status != ShardStatus::Split);
+    let leaves = run.shards.records.iter().filter(|shard| shard.status != ShardStatus::Split && !shard.is_vacant());
     let leaves = union(leaves.map(|shard| &*shard.range))?;
-    let roots = union(run.roots.iter().map(|root| &*root.range))?;
+    let roots = run.roots.iter().zip(run.shards.records.iter()).filter(|(_, shard)| !shard.is_vacant());
+    let roots = union(roots.map(|(root, _)| &*root.range))?;
     ensure(leaves == roots, Rule::Coverage, None, || {
         "the leaf shards do not cover the same keys as the root shards".into()
     })

@@ -32,7 +32,24 @@ pub const DELETIONS_PER_TENANT: usize = 1_024;
 /// The number of tenants without runs that are retained.
 pub const IDLE_TENANTS: usize = 1_024;
 
-/// The limits that an operator can configure. They are replicated, so that all nodes make the same decisions.
+/// The maximum number of items in a pool, and of locks in a tenant.
+pub const MAX_ITEMS: usize = 100_000;
+/// The maximum number of members of a pool.
+pub const MAX_MEMBERS: u64 = 1_024;
+/// The number of responses that the op log keeps for each item of a pool. Items are renewed for ever, so each has them all.
+pub const OP_LOG_PER_ITEM: usize = 8;
+/// The number of op ids that are remembered of quota changes, and of each pool's additions and removals.
+pub const RECENT_CHANGES: usize = 1_024;
+/// How long a lock's shard is kept after its lease has ended, in milliseconds, so that retries get their responses.
+pub const UNUSED_LOCK_MS: u64 = 60_000;
+/// The shortest retention time, in milliseconds.
+pub const MIN_RETENTION_MS: u64 = 1_000;
+/// The largest cursor that is still stored and granted at the cluster's ceiling, in bytes.
+pub const SMALL_CURSOR: u64 = 1_024;
+/// The maximum number of tenants with quotas of their own.
+pub const TENANTS_WITH_QUOTAS: u64 = 10_000;
+
+/// The quotas with which a cluster is created. They are replicated, so that all nodes make the same decisions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quotas {
     /// The maximum number of shards in a tenant, including finished ones.

@@ -7,7 +7,7 @@ use super::ids::Stamp;
 use super::rules;
 use super::state::State;
 use super::waits::WaitKey;
-use crate::consensus::{Encoder, Garbage, RestoreError, StateMachine};
+use crate::consensus::{Encoder, Garbage, RestoreError, StateMachine, Turn};
 use crate::level::Level;
 
 impl StateMachine for State {
@@ -31,7 +31,7 @@ impl StateMachine for State {
     }
 
     fn required_level(&self, command: &Command) -> Level {
-        rules::required_level(&command.op, self.planted)
+        rules::required_level(command, self.planted)
     }
 
     fn read(&self, query: &TenantQuery) -> Self::View {
@@ -40,6 +40,14 @@ impl StateMachine for State {
 
     fn blocked_on(&self, command: &Command, answer: &Self::Answer) -> Option<(WaitKey, Stamp)> {
         self.wait_of(command, answer)
+    }
+
+    fn turn(&self, command: &Command) -> Option<Turn<WaitKey>> {
+        self.turn_for_lock(command)
+    }
+
+    fn will_release(&self, command: &Command) -> Option<WaitKey> {
+        WaitKey::of_released_lock(command)
     }
 
     fn released_by(

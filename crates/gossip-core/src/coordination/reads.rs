@@ -1,10 +1,13 @@
 //! Reads of the current state.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use serde::Serialize;
 
-use super::answer::{LeaseView, Query, ShardCounts, ShardStatus, ShardView, TenantQuery, TenantSummary, View};
+use super::answer::{
+    LeaseView, Query, QuotasView, ShardCounts, ShardStatus, ShardView, TenantQuery, TenantSummary, View,
+};
 use super::command::size;
 use super::error::Rejection;
 use super::ids::{Invalid, RunId, ShardId, TenantId};
@@ -30,7 +33,28 @@ impl State {
             Query::Shards { run, after, status, omit_metadata, limit } => {
                 Ok(self.run(tenant, run)?.list(after.as_ref(), *status, *omit_metadata, check_limit(*limit)?))
             }
+            Query::Quota => Ok(self.quotas_view([tenant].into_iter(), 1)),
+            Query::Quotas { after, limit } => Ok(self.list_quotas(after.as_ref(), check_limit(*limit)?)),
+            Query::Pool { run, worker } => {
+                self.run(tenant, run)?.pool_view(worker.as_ref(), self.data.clock).map(View::Pool)
+            }
         }
+    }
+
+    fn list_quotas(&self, after: Option<&TenantId>, limit: usize) -> View {
+        let rest = (past(after), Bound::Unbounded);
+        let with_runs = self.data.tenants.range(rest).filter(|(_, tenant)| !tenant.runs.is_empty());
+        let with_quotas = self.data.settings.tenants.range(rest).map(|(name, _)| name).take(limit + 1);
+        let names: BTreeSet<_> = with_runs.map(|(name, _)| name).take(limit + 1).chain(with_quotas).collect();
+        self.quotas_view(names.into_iter(), limit)
+    }
+
+    fn quotas_view<'a>(&self, names: impl Iterator<Item = &'a TenantId>, limit: usize) -> View {
+        let quota = |name| self.data.settings.of(name, &self.data.quotas);
+        let (tenants, more) = page(names.map(|name| (name.clone(), self.used_by(name), quota(Some(name)))), limit);
+        let cluster_quota = self.data.settings.cluster_bytes();
+        let tenant_default = quota(None);
+        View::Quotas(QuotasView { cluster_bytes: self.data.bytes, cluster_quota, tenant_default, tenants, more })
     }
 
     pub(super) fn run(&self, tenant: &TenantId, run: &RunId) -> Result<&Run, Rejection> {

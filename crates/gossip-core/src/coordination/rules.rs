@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::answer::{RunStatus, RunSummary, ShardStatus};
 use super::claims::Claims;
-use super::command::{Cursor, Op};
+use super::command::{Command, Cursor, Op};
 use super::error::Rejection;
 use super::ids::{Fence, Stamp};
 use super::oplog::CommandHash;
@@ -177,8 +177,14 @@ pub(super) fn skips_unparked(status: ShardStatus, planted: Planted) -> bool {
 }
 
 /// An operation enters the log only once every node can decode it.
-pub(super) fn required_level(op: &Op, planted: Planted) -> Level {
-    match op {
+pub(super) fn required_level(command: &Command, planted: Planted) -> Level {
+    match &command.op {
+        op if command.run.is_locks() || op.changes_pool() => Level::QUOTAS_AND_POOLS,
+        Op::SetRunRetention { .. }
+        | Op::SetQuotas(_)
+        | Op::Tick { .. }
+        | Op::CreatePool { .. }
+        | Op::ReportItem { .. } => Level::QUOTAS_AND_POOLS,
         Op::SetRunLimit { .. } | Op::Skip { .. } if !planted.is(Mutant::CommandBeforeLevel) => Level::LIMITS_AND_SKIPS,
         _ => Level::default(),
     }

@@ -1,4 +1,4 @@
-//! Operations on runs: register, start, limit, complete, fail and cancel. Create and delete are in `state`.
+//! Operations on runs: register, start, limit, complete, fail and cancel. Create and delete are in `tenants`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,10 +7,12 @@ use super::answer::{RunStatus, ShardCounts};
 use super::command::{Op, ShardSpec};
 use super::error::Rejection;
 use super::limits::MAX_ROOTS;
+use super::quota::Quota;
 use super::range::Range;
 use super::rules;
-use super::run::{Context, Quota, Run};
-use super::shard::{Root, Shard};
+use super::run::{Context, Run};
+use super::shard::Root;
+use super::size;
 use crate::mutants::Planted;
 
 impl Run {
@@ -18,7 +20,8 @@ impl Run {
     pub(super) fn admit_run_op(&self, cx: &Context, op: &Op) -> Result<(), Rejection> {
         let status = self.status;
         match op {
-            Op::CreateRun { .. } => Err(Rejection::RunExists),
+            Op::CreateRun { .. } | Op::CreatePool { .. } => Err(Rejection::RunExists),
+            Op::SetRunRetention { .. } => Ok(()),
             _ if status.is_terminal() => Err(Rejection::RunEnded { status }),
             Op::RegisterShards { .. } | Op::StartRun if status != RunStatus::Open => {
                 Err(Rejection::RunNotOpen { status })
@@ -41,6 +44,7 @@ impl Run {
     pub(super) fn end(&mut self, cx: &Context, status: RunStatus, reason: &str) {
         self.status = status;
         self.reason = reason.into();
+        self.pool.iter_mut().for_each(|pool| pool.end());
         if !rules::end_fences(cx.planted) {
             return;
         }
@@ -50,14 +54,14 @@ impl Run {
 
     pub(super) fn register(&mut self, cx: &Context, specs: &[ShardSpec], start: bool) -> Result<(), Rejection> {
         // Shards cannot be leased or split while the run is Open, so all existing shards are free roots.
-        Quota { field: "shards", max: MAX_ROOTS as u64, used: self.roots.len() as u64 }.admit(specs.len())?;
-        cx.shards.admit(specs.len())?;
+        Quota { field: "shards", max: MAX_ROOTS as u64, used: self.roots.len() as u64 }.admit(specs.len() as u64)?;
+        cx.room.shards.admit(specs.len() as u64)?;
         self.check_names(specs)?;
         let ranges = self.check_overlaps(specs)?;
+        cx.room
+            .admit_bytes(specs.iter().map(|spec| size::of_new_shard(&spec.range) + spec.metadata.len() as u64).sum())?;
         for (spec, range) in specs.iter().zip(ranges) {
-            let root = u32::try_from(self.roots.len()).expect("roots are bounded by MAX_ROOTS");
-            self.roots.push(Root { range: range.clone(), metadata: spec.metadata.clone() });
-            self.add(Shard::new(spec.shard.clone(), root, None, range, cx.floor));
+            self.add_root(spec.shard.clone(), Root { range, metadata: spec.metadata.clone() }, cx.floor);
         }
         if start {
             self.status = RunStatus::Active;

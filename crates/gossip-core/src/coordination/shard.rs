@@ -11,7 +11,7 @@ use super::ids::{Fence, OpId, ShardId, Stamp, WorkerId};
 use super::range::Range;
 use crate::mutants::{Mutant, Planted};
 
-/// A shard's index in [`super::run::Run::shards`]. Shards are only deleted with their run, so a slot stays valid.
+/// A shard's index in [`super::run::Run::shards`]. Only pools and locks delete single shards, and reuse their slots.
 pub(super) type Slot = u32;
 
 /// The data that a root shard shares with all its descendants.
@@ -89,6 +89,16 @@ impl Shard {
             timing: Timing::default(),
             skipped: false,
         }
+    }
+
+    /// The record of a slot whose shard was deleted.
+    pub(super) fn vacant(slot: Slot, fence: Fence) -> Self {
+        let shard = Shard::new(ShardId::vacant(), slot, None, Arc::new(Range::new([], [])), fence);
+        Shard { status: ShardStatus::Cancelled, ..shard }
+    }
+
+    pub(super) fn is_vacant(&self) -> bool {
+        self.name.as_str().is_empty()
     }
 }
 

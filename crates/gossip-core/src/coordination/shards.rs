@@ -1,7 +1,7 @@
 //! The shards of one run. A run may have millions, so no request iterates over them all.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -10,11 +10,13 @@ use super::answer::{ShardCounts, ShardStatus};
 use super::ids::{Fence, ShardId};
 use super::paged::{self, PagedVec};
 use super::shard::{Shard, Slot};
+use super::size::ShardSizes;
 
 /// Encoded as the list that [`Shards::iter`] returns.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shards {
-    /// Read status, fence and lease through [`Shards::get`], and write them through [`Shards::change`].
+    /// Read status, fence and lease through [`Shards::get`], and write them through [`Shards::change`]. Write other
+    /// fields through [`Shards::edit`].
     pub(super) records: PagedVec<Shard>,
     /// If set, every unfinished record is treated as cancelled.
     cancelled: bool,
@@ -23,6 +25,9 @@ pub(super) struct Shards {
     highest: Highest,
     /// The number of skipped records.
     skipped: u64,
+    /// The slots whose shards were deleted.
+    vacant: BTreeSet<Slot>,
+    pub(super) sizes: ShardSizes,
 }
 
 /// The highest stored fence, and how many unfinished records have it. Fences never decrease.
@@ -50,8 +55,20 @@ impl Highest {
 }
 
 impl Shards {
+    /// The number of slots, including vacant ones.
     pub(super) fn len(&self) -> usize {
         self.records.len()
+    }
+
+    /// The number of shards.
+    pub(super) fn count(&self) -> u64 {
+        (self.len() - self.vacant.len()) as u64
+    }
+
+    /// The slot that the next shard gets.
+    pub(super) fn next_slot(&self) -> Slot {
+        let end = || Slot::try_from(self.len()).expect("the quota keeps shards below 2^32");
+        self.vacant.first().copied().unwrap_or_else(end)
     }
 
     pub(super) fn get(&self, slot: Slot) -> Cow<'_, Shard> {
@@ -102,12 +119,34 @@ impl Shards {
     }
 
     pub(super) fn push(&mut self, shard: Shard) -> Slot {
-        let slot = Slot::try_from(self.len()).expect("the quota keeps shards below 2^32");
+        let slot = self.next_slot();
         assert!(self.find(&shard.name).is_none(), "duplicate shard name: {}", shard.name);
         self.names.entry(shard.status).or_default().insert(shard.name.clone(), slot);
         self.highest.insert(&shard);
-        self.records.push(shard);
+        if self.vacant.remove(&slot) {
+            self.edit(slot, |record| *record = shard);
+        } else {
+            self.sizes.insert(&shard);
+            self.records.push(shard);
+        }
         slot
+    }
+
+    /// Deletes a shard. Its slot keeps its fence, so that the highest fence never decreases.
+    pub(super) fn delete(&mut self, slot: Slot) {
+        let shard = &self.records[slot as usize];
+        self.names.entry(shard.status).or_default().remove(&shard.name);
+        self.highest.remove(shard);
+        self.vacant.insert(slot);
+        self.edit(slot, |shard| *shard = Shard::vacant(slot, shard.fence));
+    }
+
+    /// Changes fields that no index covers.
+    pub(super) fn edit(&mut self, slot: Slot, edit: impl FnOnce(&mut Shard)) {
+        let shard = &mut self.records[slot as usize];
+        self.sizes.remove(shard);
+        edit(shard);
+        self.sizes.insert(shard);
     }
 
     pub(super) fn change(&mut self, slot: Slot, change: impl FnOnce(&mut Shard)) {
@@ -115,7 +154,9 @@ impl Shards {
         let before = shard.status;
         self.highest.remove(shard);
         self.skipped -= u64::from(shard.skipped);
+        self.sizes.remove(shard);
         change(shard);
+        self.sizes.insert(shard);
         self.skipped += u64::from(shard.skipped);
         self.highest.insert(shard);
         if shard.status != before {
@@ -131,7 +172,7 @@ impl Shards {
 
     /// A cheap copy for encoding.
     pub(super) fn frozen(&self) -> Self {
-        Shards { records: self.records.clone(), names: BTreeMap::new(), ..*self }
+        Shards { records: self.records.clone(), names: BTreeMap::new(), vacant: BTreeSet::new(), ..*self }
     }
 }
 
@@ -146,11 +187,17 @@ impl<'de> Deserialize<'de> for Shards {
         let records = PagedVec::<Shard>::deserialize(from)?;
         let mut names = BTreeMap::<_, Vec<_>>::new();
         let mut highest = Highest::default();
+        let mut vacant = BTreeSet::new();
         for (slot, shard) in (0..).zip(records.iter()) {
-            names.entry(shard.status).or_default().push((shard.name.clone(), slot));
+            if shard.is_vacant() {
+                vacant.insert(slot);
+            } else {
+                names.entry(shard.status).or_default().push((shard.name.clone(), slot));
+            }
             highest.insert(shard);
         }
         let names = names.into_iter().map(|(status, names)| (status, names.into_iter().collect())).collect();
-        Ok(Shards { records, cancelled: false, names, highest, skipped: 0 })
+        let sizes = ShardSizes::of_all(records.iter());
+        Ok(Shards { records, cancelled: false, names, highest, skipped: 0, vacant, sizes })
     }
 }

@@ -1,10 +1,13 @@
 //! Wait queues: an acquire waits for its shard, and a claim for any shard of its run.
 
+use std::time::Duration;
+
 use super::answer::Answer;
 use super::command::{Command, Op};
 use super::error::Rejection;
 use super::ids::{RunId, ShardId, Stamp, TenantId};
 use super::state::State;
+use crate::consensus::Turn;
 
 /// Identifies a wait queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +27,11 @@ impl WaitKey {
         WaitKey::Run(command.tenant.clone(), command.run.clone())
     }
 
+    pub(super) fn of_released_lock(command: &Command) -> Option<WaitKey> {
+        let Op::Release { lease } = &command.op else { return None };
+        command.run.is_locks().then(|| WaitKey::shard(command, &lease.shard))
+    }
+
     fn is_in_run_of(&self, command: &Command) -> bool {
         let (WaitKey::Shard(tenant, run, _) | WaitKey::Run(tenant, run)) = self;
         (tenant, run) == (&command.tenant, &command.run)
@@ -31,6 +39,16 @@ impl WaitKey {
 }
 
 impl State {
+    /// A request for a lock waits its turn, unless it is the retry of one that has taken effect.
+    pub(super) fn turn_for_lock(&self, command: &Command) -> Option<Turn<WaitKey>> {
+        let Op::Lock { name, waited_ms, .. } = &command.op else { return None };
+        let run = self.run(&command.tenant, &command.run).ok().filter(|run| !run.log.contains(command.op_id))?;
+        let shard = name.shard();
+        let deadline = run.shard(run.slot(&shard).ok()?).lease.as_ref().map(|lease| lease.deadline);
+        let waited = Duration::from_millis(*waited_ms);
+        Some(Turn { key: WaitKey::shard(command, &shard), waited, free_at: deadline.unwrap_or_default() })
+    }
+
     pub(super) fn wait_of(&self, command: &Command, answer: &Result<Answer, Rejection>) -> Option<(WaitKey, Stamp)> {
         let now = self.data.clock;
         let run = self.run(&command.tenant, &command.run).ok()?;
@@ -38,6 +56,9 @@ impl State {
             (Op::Acquire { shard, .. }, Err(Rejection::LeaseHeld { .. })) => {
                 let deadline = run.shard(run.slot(shard).ok()?).lease.as_ref().map(|lease| lease.deadline);
                 Some((WaitKey::shard(command, shard), deadline.unwrap_or(now)))
+            }
+            (Op::Lock { .. }, Err(Rejection::LeaseHeld { .. })) => {
+                self.turn_for_lock(command).map(|turn| (turn.key, turn.free_at))
             }
             // Without an Active shard, only an unpark or the run's end can change the result. Both wake the queue.
             (Op::Claim { .. }, Err(Rejection::NoShardFree { .. })) => {
@@ -75,7 +96,7 @@ impl State {
                 vec![WaitKey::shard(command, &lease.shard), run_key()]
             }
             Op::Complete { lease, .. } | Op::Park { lease, .. } => vec![WaitKey::shard(command, &lease.shard)],
-            Op::Unpark { .. } | Op::SplitResidual { .. } | Op::CompleteRun => vec![run_key()],
+            Op::Unpark { .. } | Op::SplitResidual { .. } | Op::AddItems { .. } | Op::CompleteRun => vec![run_key()],
             _ => Vec::new(),
         }
     }

@@ -26,7 +26,7 @@ tokio::task_local! {
 
 /// Whether an operation continues work that was already granted.
 fn is_holder(op: &Op) -> bool {
-    op.lease().is_some()
+    op.lease().is_some() || matches!(op, Op::JoinPool { .. } | Op::LeavePool { .. })
 }
 
 impl Lane {

@@ -247,9 +247,7 @@ impl ClusterService for Cluster {
         let (auth, request) = split_request(request);
         let v1::ListTenantsRequest { consistency, page_size, after, at_least } = request;
         let query = || -> Result<Query, Invalid> {
-            let after = Some(&after).filter(|after| !after.is_empty());
-            let after = after.map(|after| TenantId::parse("after", after)).transpose()?;
-            Ok(Query::Tenants { after, limit: convert::page_size(page_size)? })
+            Ok(Query::Tenants { after: convert::tenant_after(&after)?, limit: convert::page_size(page_size)? })
         };
         let read = self.gate.read((&auth, ANY_TENANT), Freshness { consistency, at_least }, query()).await?;
         let info = convert::read_info(&read, consistency);

@@ -4,7 +4,7 @@ use gossip_core::consensus::{Consistency, Decided};
 use gossip_core::coordination::answer::{ChildShard, LeaseView, RunSummary, ShardCounts, TenantSummary};
 use gossip_core::coordination::limits::MAX_PAGE;
 use gossip_core::coordination::{
-    Cursor, Fence, Grant, Invalid, LeaseRef, Range, RunStatus, ShardId, ShardStatus, ShardView, WorkerId,
+    Cursor, Fence, Grant, Invalid, LeaseRef, Range, RunStatus, ShardId, ShardStatus, ShardView, TenantId, WorkerId,
 };
 use gossip_proto::v1;
 
@@ -25,6 +25,10 @@ pub(super) fn page_size(requested: u32) -> Result<usize, Invalid> {
         requested if requested as usize <= MAX_PAGE => Ok(requested as usize),
         requested => Err(Invalid::new("page_size", format!("must be at most {MAX_PAGE}, is {requested}"))),
     }
+}
+
+pub(super) fn tenant_after(after: &str) -> Result<Option<TenantId>, Invalid> {
+    (!after.is_empty()).then(|| TenantId::parse("after", after)).transpose()
 }
 
 pub(super) fn lease(lease: Option<v1::Lease>) -> Result<LeaseRef, Invalid> {
@@ -90,17 +94,20 @@ pub(super) fn wire_grant(grant: Grant, write: Option<v1::WriteInfo>) -> v1::Gran
     }
 }
 
-pub(super) fn wire_run(run: RunSummary) -> v1::Run {
-    let status = match run.status {
+pub(super) fn wire_run_status(status: RunStatus) -> v1::RunStatus {
+    match status {
         RunStatus::Open => v1::RunStatus::Open,
         RunStatus::Active => v1::RunStatus::Active,
         RunStatus::Done => v1::RunStatus::Done,
         RunStatus::Failed => v1::RunStatus::Failed,
         RunStatus::Cancelled => v1::RunStatus::Cancelled,
-    };
+    }
+}
+
+pub(super) fn wire_run(run: RunSummary) -> v1::Run {
     v1::Run {
         run: run.run.to_string(),
-        status: status.into(),
+        status: wire_run_status(run.status).into(),
         metadata: run.metadata,
         reason: run.reason,
         roots: run.roots,
@@ -108,6 +115,9 @@ pub(super) fn wire_run(run: RunSummary) -> v1::Run {
         changed_at: run.changed_at,
         leased: run.leased,
         limit: run.limit,
+        pool: run.pool,
+        retention_ms: run.retention_ms,
+        bytes: run.bytes,
     }
 }
 

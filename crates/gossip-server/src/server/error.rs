@@ -19,7 +19,7 @@ pub(super) fn rejected(rejection: Rejection) -> Status {
 }
 
 fn detail(rejection: &Rejection) -> ErrorDetail {
-    let detail = ErrorDetail::new(rejection.reason(), rejection.to_string());
+    let detail = ErrorDetail::new(rejection.reason(), format!("{rejection}{}", remedy(rejection)));
     let wait = |ms: u64| Duration::from_millis(ms.clamp(1, 60_000));
     match rejection {
         Rejection::InvalidArgument(invalid) => detail.with("field", &invalid.field),
@@ -30,7 +30,7 @@ fn detail(rejection: &Rejection) -> ErrorDetail {
             detail.with("status", status.name())
         }
         Rejection::RunUnfinished { active, parked } => detail.with("active", active).with("parked", parked),
-        Rejection::ShardExists { shard } => detail.with("shard", shard),
+        Rejection::ShardExists { shard } | Rejection::ItemExists { shard, .. } => detail.with("shard", shard),
         Rejection::ShardOverlap { shard, other } => detail.with("shard", shard).with("other", other),
         Rejection::ShardTerminal { status } => detail.with("status", status.name()),
         Rejection::LeaseHeld { remaining_ms } | Rejection::NoShardFree { remaining_ms: Some(remaining_ms) } => {
@@ -43,6 +43,15 @@ fn detail(rejection: &Rejection) -> ErrorDetail {
         Rejection::FenceMismatch { current } => detail.with("fence", current),
         Rejection::SplitPointInvalid { field, .. } => detail.with("field", field),
         _ => detail,
+    }
+}
+
+fn remedy(rejection: &Rejection) -> &'static str {
+    match rejection {
+        Rejection::LimitExceeded { field, .. } if field.starts_with("quota.") => {
+            ". Delete ended runs with `gossipctl run delete`, or raise the quota. `gossipctl quota` shows its use"
+        }
+        _ => "",
     }
 }
 

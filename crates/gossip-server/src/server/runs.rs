@@ -31,12 +31,6 @@ const UNREADY_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct Runs(pub ServiceState);
 
-macro_rules! target {
-    ($auth:ident, $request:ident) => {
-        Target { auth: &$auth, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
-    };
-}
-
 impl Runs {
     async fn change(&self, target: Target<'_>, op: Result<Op, Invalid>) -> Reply<v1::RunResponse> {
         match self.0.mutate(target, 0, op).await? {
@@ -169,6 +163,11 @@ impl RunService for Runs {
     async fn set_run_limit(&self, request: Request<v1::SetRunLimitRequest>) -> Reply<v1::RunResponse> {
         let (auth, request) = split_request(request);
         self.change(target!(auth, request), Ok(Op::SetRunLimit { limit: request.limit })).await
+    }
+
+    async fn set_run_retention(&self, request: Request<v1::SetRunRetentionRequest>) -> Reply<v1::RunResponse> {
+        let (auth, request) = split_request(request);
+        self.change(target!(auth, request), Ok(Op::SetRunRetention { retention_ms: request.retention_ms })).await
     }
 
     async fn delete_run(&self, request: Request<v1::DeleteRunRequest>) -> Reply<v1::DeleteRunResponse> {

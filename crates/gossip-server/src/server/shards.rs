@@ -15,12 +15,6 @@ type Reply<T> = Result<Response<T>, Status>;
 #[derive(Clone, Debug)]
 pub struct Shards(pub ServiceState);
 
-macro_rules! target {
-    ($auth:ident, $request:ident) => {
-        Target { auth: &$auth, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
-    };
-}
-
 #[tonic::async_trait]
 impl ShardService for Shards {
     async fn acquire(&self, request: Request<v1::AcquireRequest>) -> Reply<v1::GrantResponse> {

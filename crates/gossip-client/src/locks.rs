@@ -1,0 +1,72 @@
+//! Named locks.
+
+use std::time::Duration;
+
+use gossip_proto::v1;
+use tokio::time::Instant;
+
+use crate::client::Client;
+use crate::convert::millis;
+use crate::error::Error;
+use crate::guard::{LeaseGuard, LeaseOptions};
+
+/// The run whose shards are a tenant's locks. Each has its lock's name as its metadata. The run exists only while locks do.
+pub const LOCKS: &str = "@locks";
+
+/// A longer wait would overflow a deadline.
+const LONGEST_WAIT: Duration = Duration::from_secs(u32::MAX as u64);
+
+impl Client {
+    /// Waits for a lock, also through outages, and keeps it until the guard is dropped. A lock needs no set-up. Waiters are
+    /// served in order. Must be called inside a tokio runtime.
+    ///
+    /// The holder can lose the lock, for example during a long pause. So stop when [`LeaseGuard::lost`] resolves, and pass
+    /// the fence, which rises with each holder, to whatever the lock protects.
+    ///
+    /// ```no_run
+    /// # async fn report(fence: u64) {}
+    /// # async fn example(client: gossip_client::Client) -> Result<(), gossip_client::Failure> {
+    /// let guard = client.lock("nightly-report").await?;
+    /// tokio::select! {
+    ///     () = report(guard.lease().fence) => guard.release().await?,
+    ///     lost = guard.lost() => return Err(lost.into()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// `LIMIT_EXCEEDED` for a new lock at a quota; `LEVEL_TOO_LOW` below cluster level 3.
+    pub async fn lock(&self, name: &str) -> Result<LeaseGuard, Error> {
+        let worker = format!("process/{}", std::process::id());
+        self.lock_with(name, &worker, LeaseOptions { wait: Duration::MAX, ..LeaseOptions::default() }).await
+    }
+
+    /// Like [`Client::lock`], but names the holder, and waits only for [`LeaseOptions::wait`].
+    ///
+    /// # Errors
+    /// As for [`Client::lock`], and `LEASE_HELD` if the lock is still held after the wait. After an indefinite error the lock
+    /// may have been granted, and is left to expire.
+    pub async fn lock_with(&self, name: &str, worker: &str, options: LeaseOptions) -> Result<LeaseGuard, Error> {
+        let total = options.wait.min(LONGEST_WAIT);
+        let end = Instant::now() + total;
+        loop {
+            let op = self.op_id();
+            let request = v1::LockRequest {
+                tenant: self.tenant(),
+                name: name.into(),
+                op_id: op.to_string(),
+                worker: worker.into(),
+                lease_ms: millis(options.lease),
+                wait_ms: millis(total),
+                waited_ms: 0,
+            };
+            let response = self.waiting(end.saturating_duration_since(Instant::now()), request).await?;
+            match LeaseGuard::keep(self, LOCKS, self.grant(op, options.lease, response)?, options).await {
+                // The lock was granted just before an outage, or has expired since.
+                Err(error) if (error.is_lease_lost() || error.is_passing()) && Instant::now() < end => {}
+                outcome => return outcome,
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! An item of a pool, while this worker owns it.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use gossip_proto::v1;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::error::Error;
+use crate::guard::{LeaseGuard, shortened_reason};
+use crate::reason::Reason;
+use crate::retry::Kind;
+use crate::types::Cursor;
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// An item that this worker owns. See [`Client::work_pool`](crate::Client::work_pool).
+#[derive(Clone, Debug)]
+pub struct Item(Arc<Owned>);
+
+#[derive(Debug)]
+struct Owned {
+    guard: LeaseGuard,
+    /// The number in the last cursor's key. It rises, so the service rejects a late duplicate of an older cursor.
+    saves: AtomicU64,
+    stop: watch::Sender<bool>,
+}
+
+impl Item {
+    pub(super) fn new(guard: LeaseGuard) -> Item {
+        let number = guard.grant().cursor.as_ref().and_then(|cursor| cursor.key.strip_prefix(&guard.range().start[..]));
+        let saves = number.and_then(|number| number.try_into().ok()).map_or(0, u64::from_be_bytes);
+        Item(Arc::new(Owned { guard, saves: saves.into(), stop: watch::Sender::new(false) }))
+    }
+
+    /// The item, as it was added to the pool.
+    pub fn bytes(&self) -> &[u8] {
+        &self.guard().grant().metadata
+    }
+
+    /// The last cursor that an earlier owner saved.
+    pub fn cursor(&self) -> Option<&[u8]> {
+        self.guard().grant().cursor.as_ref().map(|cursor| &cursor.token[..])
+    }
+
+    /// The lease on the item. Its fence rises with each owner.
+    pub fn guard(&self) -> &LeaseGuard {
+        &self.0.guard
+    }
+
+    /// Saves any data of up to 64 KiB for the next owner. It retries while the lease lasts.
+    ///
+    /// # Errors
+    /// `LIMIT_EXCEEDED`, or the lease is lost.
+    pub async fn save(&self, cursor: impl Into<Vec<u8>>) -> Result<(), Error> {
+        let number = self.0.saves.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        let cursor =
+            Cursor { key: [&self.guard().range().start[..], &number.to_be_bytes()].concat(), token: cursor.into() };
+        let op = self.guard().client().op_id();
+        match self.with_retries(|| self.guard().checkpoint(op, cursor.clone())).await {
+            // A concurrent call has saved a newer cursor.
+            Err(error) if error.kind() == Reason::CursorRegression && self.0.saves.load(Ordering::Relaxed) > number => {
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Tells operators why the work on this item fails. An empty reason withdraws the report, and so does a new owner.
+    ///
+    /// # Errors
+    /// The lease is lost.
+    pub async fn report(&self, reason: &str) -> Result<(), Error> {
+        let client = self.guard().client();
+        let request = v1::ReportItemRequest {
+            tenant: client.tenant(),
+            run: self.guard().run().into(),
+            op_id: client.op_id().to_string(),
+            lease: Some(self.guard().lease().into()),
+            reason: shortened_reason(reason.into()),
+        };
+        self.with_retries(|| client.unary(Kind::Mutation, request.clone())).await
+    }
+
+    /// Resolves when the work must stop: the item moves or is removed, the worker shuts down, or the lease is about to be lost.
+    /// Save the cursor and return. It is cancel-safe.
+    pub async fn stopping(&self) {
+        let mut stop = self.0.stop.subscribe();
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            _ = self.guard().lost() => {}
+        }
+    }
+
+    pub(super) fn stop(&self) {
+        self.0.stop.send_replace(true);
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.0.stop.borrow() || self.guard().check().is_err()
+    }
+
+    async fn with_retries<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<(), Error> {
+        loop {
+            match call().await.map(drop) {
+                Err(error) if error.is_passing() && self.guard().check().is_ok() => sleep(RETRY_DELAY).await,
+                outcome => return outcome,
+            }
+        }
+    }
+}
