@@ -230,3 +230,20 @@ tests:
         expr: count by (name) (ALERTS{alertname="GossipBackupUnitFailed",alertstate="firing"})
         exp_samples:
           - { labels: '{name="gossip-backup.service"}', value: 1 }
+
+  - name: a state near its quota is noticed, but not one without a quota
+    interval: 1m
+    input_series:
+      - { series: 'gossip_state_bytes{job="gossip",namespace="full",instance="a"}', values: 79x9 81x20 }
+      - { series: 'gossip_state_quota_bytes{job="gossip",namespace="full",instance="a"}', values: 100x30 }
+      - { series: 'gossip_state_bytes{job="gossip",namespace="unlimited",instance="a"}', values: 900x30 }
+      - { series: 'gossip_state_quota_bytes{job="gossip",namespace="unlimited",instance="a"}', values: Inf+0x30 }
+      - { series: 'gossip_tenant_quota_ratio{job="gossip",namespace="full",instance="a"}', values: 0.79x9 0.81x20 }
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count by (namespace) (ALERTS{alertname=~"Gossip(State|Tenant)NearQuota",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 20m
+        expr: count by (namespace) (ALERTS{alertname=~"Gossip(State|Tenant)NearQuota",alertstate="firing"})
+        exp_samples:
+          - { labels: '{namespace="full"}', value: 2 }

@@ -61,6 +61,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Callers were refused as {{ $labels.reason }}. The audit log says why.
+      - alert: GossipStateNearQuota
+        expr: max by (job, namespace) (gossip_state_bytes / gossip_state_quota_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster's state has reached 80 % of its quota. Delete ended runs, or add memory.
+      - alert: GossipTenantNearQuota
+        expr: max by (job, namespace) (gossip_tenant_quota_ratio) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A tenant has reached 80 % of its byte quota. `gossipctl quota` shows which.
       # Needs the kubelet's volume metrics and a release name that contains "gossip".
       - alert: GossipVolumeSpaceLow
         expr: >-
