@@ -9,7 +9,7 @@ use super::ids::{Fence, RunId, ShardId, Stamp, TenantId, WorkerId};
 use super::paged::PagedVec;
 use super::range::Range;
 use super::run::Run;
-use super::shard::Shard;
+use super::shard::{Root, Shard};
 use super::state::State;
 
 /// A run, borrowed from the state.
@@ -30,6 +30,8 @@ pub struct FrozenRun {
     /// The run's name, status and shard counts.
     pub summary: RunSummary,
     records: PagedVec<Shard>,
+    /// Set for a pool and for locks.
+    items: Option<PagedVec<Root>>,
 }
 
 /// A shard, borrowed from a [`FrozenRun`].
@@ -37,6 +39,8 @@ pub struct FrozenRun {
 pub struct ShardRef<'a> {
     /// The shard's name.
     pub name: &'a ShardId,
+    /// The pool's item or the lock's name, if the shard stands for one.
+    pub item: Option<&'a [u8]>,
     /// The shard's key range.
     pub range: &'a Range,
     /// The shard's status.
@@ -89,6 +93,7 @@ impl RunRef<'_> {
             tenant: self.tenant.clone(),
             summary: self.run.summary_now(self.name),
             records: self.run.shards.records.clone(),
+            items: self.run.pool.as_ref().map(|_| self.run.roots.clone()),
         }
     }
 }
@@ -103,6 +108,7 @@ impl FrozenRun {
             let lease = shard.lease.as_ref().filter(|_| status == ShardStatus::Active);
             ShardRef {
                 name: &shard.name,
+                item: self.items.as_ref().map(|roots| &roots[shard.root as usize].metadata[..]),
                 range: &shard.range,
                 status,
                 skipped: shard.skipped,

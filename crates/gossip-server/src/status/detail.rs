@@ -41,6 +41,8 @@ pub(super) struct Table {
 #[derive(Debug)]
 pub(super) struct ShardRow {
     pub(super) name: ShardId,
+    /// The pool's item or the lock's name.
+    pub(super) item: Option<Vec<u8>>,
     pub(super) range: Range,
     pub(super) cursor: Option<Key>,
     /// The shard's items, if the run is a job.
@@ -75,7 +77,7 @@ impl RunDetail {
             match (Phase::of(&shard, now), shard.lease) {
                 (Phase::Parked, _) => parked.push(shard.range, shard),
                 (Phase::Stuck, _) => stuck.push((Reverse(idle_time(&shard, now)), shard.range), shard),
-                (Phase::Waiting, Some(_)) => expired.push(shard.range, shard),
+                (Phase::Waiting, Some(_)) if !report.name.is_locks() => expired.push(shard.range, shard),
                 (Phase::Leased, Some((worker, ..))) => leased.push((worker, shard.range), shard),
                 _ => {}
             }
@@ -84,6 +86,7 @@ impl RunDetail {
             metadata: job.map_or_else(|| run.summary.metadata.clone(), |job| job.metadata.clone().into_bytes()),
             cells: match job {
                 Some(job) => key_space::by_items(run, job, now),
+                None if report.never_finishes() => Vec::new(),
                 None => key_space::by_shards(run, report.shards.total(), now),
             },
             parked: parked.into_table(job, now),
@@ -135,6 +138,7 @@ impl ShardRow {
         });
         ShardRow {
             name: shard.name.clone(),
+            item: shard.item.map(Vec::from),
             range: shard.range.clone(),
             cursor: shard.cursor.map(|cursor| cursor.key.clone()),
             items: job.and_then(|job| ItemSpan::of(job, shard)),

@@ -36,14 +36,17 @@ impl Phase {
             ShardStatus::Parked => Phase::Parked,
             ShardStatus::Active if shard.lease.is_none_or(|(.., deadline)| deadline <= now) => Phase::Waiting,
             ShardStatus::Active if idle_time(shard, now).is_some_and(|idle| idle >= STUCK_AFTER) => Phase::Stuck,
+            // The owner of a pool's item has reported that the work fails.
+            ShardStatus::Active if !shard.reason.is_empty() => Phase::Stuck,
             ShardStatus::Active => Phase::Leased,
         }
     }
 }
 
-/// The time since a shard was granted or its cursor moved, whichever was later. `None` at cluster level 0.
+/// The time since a shard was granted or its cursor moved, whichever was later. `None` at cluster level 0, and
+/// for locks and the items of pools, which need not make progress.
 pub(super) fn idle_time(shard: &ShardRef<'_>, now: Stamp) -> Option<Duration> {
-    let last_progress = shard.granted?.max(shard.moved.unwrap_or_default());
+    let last_progress = shard.granted.filter(|_| shard.item.is_none())?.max(shard.moved.unwrap_or_default());
     Some(Duration::from_millis(now.since(last_progress)))
 }
 

@@ -24,6 +24,7 @@ pub(super) struct RunReport {
     pub(super) limit: Option<u32>,
     /// The job description, if the run is a job. Progress is then counted in items.
     pub(super) job: Option<Job>,
+    pub(super) is_pool: bool,
     /// Counts items for a job, and shards otherwise.
     pub(super) progress: Tally,
     pub(super) shards: Tally,
@@ -42,6 +43,8 @@ pub(super) enum Problem {
     Stuck(u64),
     /// Work is waiting, but no lease is live.
     NoWorkers,
+    /// This many items of a pool have no owner, although it has workers.
+    Unowned(u64),
     Failed,
 }
 
@@ -51,7 +54,7 @@ impl Problem {
         match self {
             Problem::Parked(_) | Problem::Stuck(_) => 0,
             Problem::Failed => 1,
-            Problem::NoWorkers => 2,
+            Problem::NoWorkers | Problem::Unowned(_) => 2,
         }
     }
 }
@@ -78,6 +81,7 @@ impl RunReport {
             changed_at: run.summary.changed_at,
             limit: run.summary.limit,
             job: job.filter(|_| items.is_some()),
+            is_pool: run.summary.pool,
             progress: items.unwrap_or(shards),
             shards,
             workers: workers.len() as u64,
@@ -88,6 +92,11 @@ impl RunReport {
     /// Adds this report to the run's samples, and sets the rate from them.
     pub(super) fn observe_rate(&mut self, window: &mut RateWindow) {
         self.rate = window.observe(Instant::now(), self.progress[Phase::Done], self.shards[Phase::Leased] > 0);
+    }
+
+    /// Whether the run is a pool or holds a tenant's locks. Its progress is then the part of its shards that is held.
+    pub(super) fn never_finishes(&self) -> bool {
+        self.is_pool || self.name.is_locks()
     }
 
     pub(super) fn is_paused(&self) -> bool {
@@ -104,13 +113,15 @@ impl RunReport {
     pub(super) fn problems(&self) -> impl Iterator<Item = Problem> + use<> {
         let parked = self.progress[Phase::Parked];
         let stuck = self.shards[Phase::Stuck];
+        let waiting = self.shards[Phase::Waiting];
         // A worker briefly holds no lease between two shards, so a run that still has a progress rate is not reported
         // as having no workers.
-        let is_unattended = self.workers == 0 && self.rate.is_none() && self.shards[Phase::Waiting] > 0;
+        let is_unattended = self.workers == 0 && self.rate.is_none() && waiting > 0 && !self.name.is_locks();
         [
             (parked > 0).then_some(Problem::Parked(parked)),
             (stuck > 0).then_some(Problem::Stuck(stuck)),
             (self.status == RunStatus::Active && is_unattended && !self.is_paused()).then_some(Problem::NoWorkers),
+            (self.is_pool && self.workers > 0 && waiting > 0).then_some(Problem::Unowned(waiting)),
             (self.status == RunStatus::Failed).then_some(Problem::Failed),
         ]
         .into_iter()

@@ -229,3 +229,23 @@ fn batches_cover_every_run_once_and_skip_unchanged_ones() {
     let changed: Vec<_> = collect(&machine.state, &all.into_iter().collect());
     assert!(changed.iter().map(|(key, _)| key).eq([&machine.key]));
 }
+
+#[test]
+fn locks_and_items_are_never_stuck_but_unowned_and_failing_items_are_problems() {
+    use gossip_core::coordination::Item;
+    let worker = WorkerId::parse("worker", "w").unwrap();
+    let lease_ms = 2 * HOUR_MS;
+    let mut machine = Machine::new();
+    machine.apply(Op::CreatePool { metadata: Vec::new(), items: ["a", "b", "c"].map(|item| Item(item.into())).into() });
+    let lease = machine.acquire("a", lease_ms);
+    machine.apply(Op::ReportItem { lease, reason: "exit code 1".into() });
+    machine.acquire("b", lease_ms);
+    machine.now = machine.now.after(HOUR_MS);
+    assert_eq!(machine.detail().report.problems().collect::<Vec<_>>(), [Problem::Stuck(1), Problem::Unowned(1)]);
+
+    machine.key = key("t", RunId::LOCKS);
+    machine.apply(Op::Lock { name: Item("a <lock>".into()), worker, lease_ms, waited_ms: 0 });
+    machine.now = machine.now.after(HOUR_MS);
+    assert_eq!(machine.detail().leased.rows[0].item.as_deref(), Some(&b"a <lock>"[..]));
+    assert_eq!((machine.detail().report.problems().count(), machine.state.longest_stall()), (0, None));
+}

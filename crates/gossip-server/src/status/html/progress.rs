@@ -26,12 +26,21 @@ pub(super) fn class(phase: Phase) -> &'static str {
 
 /// The name of a phase. `gossipctl` calls the parked items of a job "failed".
 pub(super) fn label(run: &RunReport, phase: Phase) -> &'static str {
-    if phase == Phase::Parked && run.job.is_some() { "failed" } else { class(phase) }
+    match phase {
+        Phase::Parked if run.job.is_some() => "failed",
+        Phase::Stuck if run.is_pool => "failing",
+        Phase::Waiting if run.name.is_locks() => "free",
+        _ => class(phase),
+    }
 }
 
 /// The unit of the run's progress.
 pub(super) fn unit(run: &RunReport) -> &'static str {
-    if run.job.is_some() { "item" } else { "shard" }
+    match run {
+        _ if run.name.is_locks() => "lock",
+        _ if run.job.is_some() || run.is_pool => "item",
+        _ => "shard",
+    }
 }
 
 /// Formats the counts, for example `3 done, 1 parked`.
@@ -42,11 +51,20 @@ pub(super) fn describe(run: &RunReport, tally: &Tally) -> String {
 
 /// Formats the progress, for example `31,204 of 50,000 items`.
 pub(super) fn fraction(run: &RunReport) -> String {
-    format!("{} of {}", format::number(run.progress[Phase::Done]), format::count(run.progress.total(), unit(run)))
+    let held = if run.never_finishes() { " held" } else { "" };
+    format!("{} of {}{held}", format::number(achieved(run)), format::count(run.progress.total(), unit(run)))
+}
+
+fn achieved(run: &RunReport) -> u64 {
+    if run.never_finishes() {
+        run.progress[Phase::Leased] + run.progress[Phase::Stuck]
+    } else {
+        run.progress[Phase::Done]
+    }
 }
 
 pub(super) fn percent(run: &RunReport) -> String {
-    format::percent(run.progress[Phase::Done], run.progress.total())
+    format::percent(achieved(run), run.progress.total())
 }
 
 pub(super) fn badge(run: &RunReport) -> Markup {
@@ -93,6 +111,10 @@ pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Mar
             ("parked", "failed", format!("{} failed", format::count(count, "item")))
         }
         Problem::Parked(count) => ("parked", "parked", format!("{} parked", format::count(count, "shard"))),
+        Problem::Stuck(count) if run.is_pool => {
+            ("stuck", "failing", format!("{} failing", format::count(count, "item")))
+        }
+        Problem::Unowned(count) => ("stuck", "no owner", format!("{} without an owner", format::count(count, "item"))),
         Problem::Stuck(count) => {
             let shards = format::count(count, "shard");
             ("stuck", "stuck", format!("{shards} without progress for more than {}", format::duration(STUCK_AFTER)))

@@ -55,8 +55,10 @@ fn summary(run: &RunReport) -> Markup {
             dl.figures {
                 div { dt { (progress::fraction(run)) } dd { (progress::percent(run)) } }
                 @if run.status == RunStatus::Active {
-                    div { dt { "Time left" } dd { (run.time_left().map_or_else(unknown, format::duration)) } }
-                    div { dt { "Rate" } dd { (run.rate.map_or_else(unknown, format::rate)) } }
+                    @if !run.never_finishes() {
+                        div { dt { "Time left" } dd { (run.time_left().map_or_else(unknown, format::duration)) } }
+                        div { dt { "Rate" } dd { (run.rate.map_or_else(unknown, format::rate)) } }
+                    }
                     div { dt { "Workers" } dd { (format::number(run.workers)) } }
                 }
             }
@@ -94,7 +96,7 @@ fn problems(layout: &Layout<'_>, detail: &RunDetail) -> Markup {
                             (parked_hint(run))
                         }
                         Problem::Stuck(_) => { (table(&detail.stuck, &|rows| lease_table(run, rows, "Expires in"))) }
-                        Problem::NoWorkers | Problem::Failed => {}
+                        Problem::NoWorkers | Problem::Unowned(_) | Problem::Failed => {}
                     }
                 }
                 @if detail.expired.total > 0 {
@@ -178,21 +180,33 @@ fn parked_table(run: &RunReport, rows: &[ShardRow]) -> Markup {
 
 fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Markup {
     let optional = |time: Option<Duration>| time.map_or_else(|| "–".into(), format::duration);
+    let item_label = if run.is_pool { "Item" } else { "Lock" };
     html! {
         table.card {
             thead { tr {
-                th { "Worker" } th { "Shard" }
-                @if run.job.is_some() { th { "Items" } th { "Done" } } @else { th { "Range" } th { "Cursor" } }
-                th.number { "Held for" } th.number { "Idle for" } th.number { (deadline_label) } th.number { "Fence" }
+                th { "Worker" }
+                @if run.never_finishes() { th { (item_label) } }
+                @else if run.job.is_some() { th { "Shard" } th { "Items" } th { "Done" } }
+                @else { th { "Shard" } th { "Range" } th { "Cursor" } }
+                th.number { "Held for" }
+                @if !run.never_finishes() { th.number { "Idle for" } }
+                th.number { (deadline_label) } th.number { "Fence" }
             } }
             tbody {
                 @for (row, lease) in rows.iter().filter_map(|row| Some((row, row.lease.as_ref()?))) {
                     tr {
                         th scope="row" { (lease.worker) }
-                        td data-label="Shard" { (row.name) }
-                        (position_cells(row))
+                        @if let Some(item) = &row.item {
+                            td.reason data-label=(item_label) {
+                                bdi { (format::text_or_hex(item, MAX_TEXT_CHARS)) }
+                                @if !row.reason.is_empty() { pre { (row.reason) } }
+                            }
+                        } @else {
+                            td data-label="Shard" { (row.name) }
+                            (position_cells(row))
+                        }
                         td.number data-label="Held for" { (optional(lease.held)) }
-                        td.number data-label="Idle for" { (optional(lease.idle)) }
+                        @if row.item.is_none() { td.number data-label="Idle for" { (optional(lease.idle)) } }
                         td.number data-label=(deadline_label) { (format::duration(lease.deadline)) }
                         td.number.corner data-label="Fence" { (lease.fence.0) }
                     }
