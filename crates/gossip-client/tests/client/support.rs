@@ -274,6 +274,7 @@ impl RunService for Node {
         fail_run(FailRunRequest) -> RunResponse;
         cancel_run(CancelRunRequest) -> RunResponse;
         set_run_limit(SetRunLimitRequest) -> RunResponse;
+        set_run_retention(SetRunRetentionRequest) -> RunResponse;
         delete_run(DeleteRunRequest) -> DeleteRunResponse => |q| q.op_id.clone(), |_| v1::DeleteRunResponse::default();
         get_run(GetRunRequest) -> GetRunResponse => |_| String::new(), |q| v1::GetRunResponse {
             run: Some(run(q.run, 7, v1::RunStatus::Active)),

@@ -155,7 +155,7 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
     let mut world = busy();
     let good = world.state.snapshot();
     let mut newer = good.clone();
-    newer[0] += 3;
+    newer[0] += 4;
     let mut longer = good.clone();
     longer.push(0);
     let cases = [Vec::new(), newer, longer, good[..good.len() - 1].to_vec(), good[..1].to_vec(), vec![0; 100]];
@@ -164,7 +164,7 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
         assert_eq!(world.state.snapshot(), good);
     }
     let newer = world.state.restore(&[5]).unwrap_err();
-    assert_eq!(newer.to_string(), "snapshot cannot be read: format 5, this build reads formats 2 to 4");
+    assert_eq!(newer.to_string(), "snapshot cannot be read: format 6, this build reads formats 2 to 5");
 }
 
 #[test]

@@ -259,6 +259,12 @@ impl Cluster {
         }
     }
 
+    /// Waits until the cluster has raised its level.
+    pub(crate) async fn at_newest_level(&self) {
+        let level = async || self.at(self.leader().await).status().await.map(|node| node.level);
+        until("the newest level", async || level().await == Ok(gossip_core::level::Level::NEWEST.0)).await;
+    }
+
     /// Creates the run, with shards that cover the whole key space.
     pub(crate) async fn prepare(&self, shards: usize) {
         let key = |n: usize| if n == 0 || n == shards { Vec::new() } else { format!("{n:05}").into_bytes() };

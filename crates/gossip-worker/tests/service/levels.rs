@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use gossip_client::{Consistency, LeaseGuard, LeaseOptions, OpId, Reason, ShardStatus};
+use gossip_client::{Amounts, Consistency, LeaseGuard, LeaseOptions, OpId, Reason, ShardStatus};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -40,9 +40,9 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         cluster.ready().await;
     }
     for index in 0..3 {
-        until("the new level", async || level(&cluster, index).await == Some(2)).await;
+        until("the new level", async || level(&cluster, index).await == Some(3)).await;
         let name = &cluster.nodes[index].name;
-        until("the level in the data folder", async || format(&cluster, name) == "\"format\": 4,").await;
+        until("the level in the data folder", async || format(&cluster, name) == "\"format\": 5,").await;
     }
     let leader = cluster.at(cluster.leader().await).status().await.unwrap();
     assert_eq!(leader.levels.into_iter().collect::<Vec<_>>().len(), 3);
@@ -51,7 +51,7 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
     for index in 0..3 {
         cluster.nodes[index].start();
         until("the status", async || cluster.at(index).status().await.is_ok_and(|status| !status.loading)).await;
-        assert_eq!(level(&cluster, index).await, Some(2));
+        assert_eq!(level(&cluster, index).await, Some(3));
         cluster.nodes[index].kill();
     }
     for index in 0..3 {
@@ -62,13 +62,13 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         cluster.nodes[index] = Node::new(cluster.folder.path(), &name, &address, &how);
     }
     cluster.ready().await;
-    assert_eq!(level(&cluster, 1).await, Some(2));
+    assert_eq!(level(&cluster, 1).await, Some(3));
 }
 
 #[tokio::test]
 async fn a_build_that_does_not_support_the_level_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
-    until("the new level", async || level(&cluster, 0).await == Some(2)).await;
+    until("the new level", async || level(&cluster, 0).await == Some(3)).await;
     let node = format!("http://{}", cluster.nodes[0].address);
     let cluster_id = cluster.at(0).status().await.unwrap().cluster_id;
     let hello = |level| v1::PeerHello {
@@ -86,12 +86,12 @@ async fn a_build_that_does_not_support_the_level_is_rejected() {
     let refused = ErrorDetail::from_status(&greet(0).await.unwrap_err());
     assert_eq!(refused.reason, "NODE_REPLACED");
     assert!(
-        refused.message.contains("at level 2, and this build of n2 supports levels up to 0"),
+        refused.message.contains("at level 3, and this build of n2 supports levels up to 0"),
         "{}",
         refused.message
     );
-    assert_eq!(ErrorDetail::from_status(&greet(1).await.unwrap_err()).reason, "LEVEL_UNKNOWN");
-    assert_eq!(greet(2).await.unwrap().into_inner().level, 2);
+    assert_eq!(ErrorDetail::from_status(&greet(2).await.unwrap_err()).reason, "LEVEL_UNKNOWN");
+    assert_eq!(greet(3).await.unwrap().into_inner().level, 3);
 
     cluster.client.add_node("n2", "127.0.0.1:9").await.unwrap();
     let mut service = ClusterServiceClient::connect(node).await.unwrap();
@@ -106,12 +106,12 @@ async fn a_data_folder_of_an_unsupported_level_is_left_unchanged() {
     cluster.nodes[0].kill();
     let path = cluster.folder.path().join("n1/identity");
     let body = fs::read_to_string(&path).unwrap().split_once('\n').unwrap().1.to_owned();
-    let body = body.replace("\"format\": 2,", "\"format\": 9,").replace("\"format\": 4,", "\"format\": 9,");
+    let body = body.replace("\"format\": 2,", "\"format\": 9,").replace("\"format\": 5,", "\"format\": 9,");
     let text = format!("{:08x}\n{body}", crc32fast::hash(body.as_bytes()));
     fs::write(&path, &text).unwrap();
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(2));
-    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 4: use a build that supports it"));
+    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 5: use a build that supports it"));
     assert_eq!(fs::read_to_string(&path).unwrap(), text);
 }
 
@@ -134,7 +134,7 @@ async fn limits_and_skips_are_rejected_below_level_2() {
 #[tokio::test]
 async fn a_limit_holds_workers_back_and_survives_a_restart_with_the_skipped_shards() {
     let mut cluster = Cluster::start(1, &[]).await;
-    until("level 2", async || level(&cluster, 0).await == Some(2)).await;
+    until("the new level", async || level(&cluster, 0).await == Some(3)).await;
     cluster.prepare(3).await;
     let client = cluster.client.clone();
     client.set_run_limit(OpId::random(), RUN, Some(1)).await.unwrap();
@@ -154,4 +154,27 @@ async fn a_limit_holds_workers_back_and_survives_a_restart_with_the_skipped_shar
     let done = client.list_summaries(RUN, Some(ShardStatus::Done), None, 0, Consistency::Linearizable).await.unwrap();
     let done: Vec<_> = done.value.items.iter().map(|item| (item.skipped, &item.shard.reason[..])).collect();
     assert_eq!(done, [(true, "bad input")]);
+}
+
+#[tokio::test]
+async fn quotas_retention_pools_and_locks_are_rejected_below_level_3() {
+    let cluster = Cluster::start(1, &["--hold-level", "2"]).await;
+    until("level 2", async || level(&cluster, 0).await == Some(2)).await;
+    cluster.prepare(1).await;
+    let client = &cluster.client;
+    for outcome in [
+        client.set_quotas(OpId::random(), None, Amounts::default(), Some(1)).await,
+        client.set_run_retention(OpId::random(), RUN, Some(TEST_TIMEOUT)).await.map(drop),
+        client.create_pool(OpId::random(), "p", Vec::new(), Vec::new()).await,
+        client.add_items(OpId::random(), RUN, vec![b"a".into()]).await,
+        client.lock("l").await.map(drop),
+    ] {
+        let error = outcome.unwrap_err();
+        assert!(
+            error.definite && error.message.contains("needs cluster level 3, and the cluster is at level 2"),
+            "{error}"
+        );
+    }
+    let quotas = client.get_quota(Consistency::Linearizable).await.unwrap().value;
+    assert!(quotas.cluster_bytes > 0 && quotas.cluster_quota.is_none(), "{quotas:?}");
 }

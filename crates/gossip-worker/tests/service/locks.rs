@@ -1,0 +1,65 @@
+//! Locks through `gossip-client`, with real nodes.
+
+use std::time::Duration;
+
+use gossip_client::{Client, LOCKS, LeaseOptions, Reason};
+use tokio::sync::mpsc::unbounded_channel;
+
+use crate::kit::{Cluster, TEST_TIMEOUT, until};
+
+const NAME: &str = "reports/nightly ä";
+
+async fn wait_for_waiters(cluster: &Cluster, count: u64) {
+    until("the queue", async || {
+        cluster.at(cluster.leader().await).status().await.is_ok_and(|node| node.waiters == count)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn waiters_get_the_lock_in_order_with_rising_fences_even_after_a_leader_change() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.at_newest_level().await;
+    let options = LeaseOptions { wait: 2 * TEST_TIMEOUT, ..LeaseOptions::lease(2 * TEST_TIMEOUT) };
+    let first = cluster.client.lock_with(NAME, "first", options).await.unwrap();
+    let (holders, mut order) = unbounded_channel();
+    for number in 0..6 {
+        let (client, holders): (Client, _) = (cluster.client_with_long_attempts(), holders.clone());
+        tokio::spawn(async move {
+            let guard = client.lock_with(NAME, &format!("w{number}"), options).await.unwrap();
+            holders.send((number, guard.lease().fence)).unwrap();
+            guard.release().await.unwrap();
+        });
+        wait_for_waiters(&cluster, number + 1).await;
+        // A position is only as exact as the time that its request takes.
+        tokio::time::sleep(Duration::from_millis(400)).await;
+    }
+    cluster.client.transfer_leader(None).await.unwrap();
+    wait_for_waiters(&cluster, 6).await;
+
+    let busy = cluster.client.lock_with(NAME, "impatient", LeaseOptions::default()).await.unwrap_err();
+    let brief = LeaseOptions { wait: Duration::from_millis(200), ..LeaseOptions::default() };
+    let late = cluster.client.lock_with(NAME, "late", brief).await.unwrap_err();
+    assert_eq!((busy.kind(), late.kind()), (Reason::LeaseHeld, Reason::LeaseHeld));
+    cluster.client.lock("another").await.unwrap();
+
+    let fence = first.lease().fence;
+    first.release().await.unwrap();
+    for number in 0..6 {
+        assert_eq!(order.recv().await, Some((number, fence + number + 1)));
+    }
+}
+
+#[tokio::test]
+async fn the_lock_of_a_crashed_holder_passes_to_a_waiter_and_cannot_be_taken_otherwise() {
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.at_newest_level().await;
+    let client = &cluster.client;
+    let never_renewed = LeaseOptions { every: Some(TEST_TIMEOUT), ..LeaseOptions::lease(Duration::from_secs(3)) };
+    let old = client.lock_with("l", "old", never_renewed).await.unwrap();
+    let cancelled = client.cancel_run(client.op_id(), LOCKS, "").await.unwrap_err();
+    let claimed = client.claim(client.op_id(), LOCKS, "w", TEST_TIMEOUT, Duration::ZERO).await.unwrap_err();
+    assert_eq!((cancelled.kind(), claimed.kind()), (Reason::InvalidArgument, Reason::InvalidArgument));
+    let new = client.lock("l").await.unwrap();
+    assert!(old.check().is_err() && new.lease().fence > old.lease().fence);
+}
