@@ -16,6 +16,7 @@ use gossip_storage::{Salvaged, salvage_with};
 use crate::backup::{Draft, UNKNOWN_CLUSTER, UNKNOWN_TERM, summary};
 use crate::exit::Exit;
 use crate::founding::Founding;
+use crate::restore::ownership_warning;
 
 /// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
 /// lost. Lost entries are an error only if `is_strict`.
@@ -26,7 +27,16 @@ use crate::founding::Founding;
 pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     let is_stdout = file == Path::new("-");
     if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;
-    let Salvaged { identity, recovered, damage, loss, is_term_known } = salvage_with(data, Founding::initial_state)?;
+    let count_files = || std::fs::read_dir(data).map_or(0, Iterator::count);
+    let files_before = count_files();
+    let salvaged = salvage_with(data, Founding::initial_state);
+    // Reading a folder creates its lock file if that is missing.
+    if count_files() > files_before
+        && let Some(warning) = ownership_warning(data)
+    {
+        warn(&warning);
+    }
+    let Salvaged { identity, recovered, damage, loss, is_term_known } = salvaged?;
     let empty = State::new(Quotas::default(), Planted::NONE);
     let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
     let cluster = identity.as_ref().map_or(UNKNOWN_CLUSTER, |identity| &identity.cluster);

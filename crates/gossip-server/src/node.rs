@@ -86,6 +86,9 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let files = raise_file_limit();
     settings.auth.start().map_err(|e| Exit::Fatal(format!("cannot start a thread: {e}")))?;
     settings.auth.warn_if_open(settings.listen);
+    if let Some(warning) = crate::restore::ownership_warning(&settings.data) {
+        tracing::warn!("{warning}");
+    }
     let status_page = status::start(&settings, metrics.clone(), files)?;
     let known = tokio::select! {
         known = join::identify(&settings) => known?,

@@ -1,6 +1,7 @@
 //! `gossip-worker restore`: creates a founder's data folder from a backup.
 
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -46,6 +47,10 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     let founding = Founding::after(&members, backup, index);
     let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
     check_room(&data, founding.record.data.len() as u64)?;
+    // Before the first write, because an interrupted restore leaves files too.
+    if let Some(warning) = ownership_warning(&data) {
+        let _ = writeln!(std::io::stderr(), "gossip-worker: warning: {warning}");
+    }
     let alone = members.nodes.len() == 1;
     let identity = Identity::restored(founding.cluster, id.clone(), own.id, founding.description, alone);
     let identity = match earlier {
@@ -65,6 +70,22 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     }
     print(&format!("{}: {id} was restored with {summary}", data.display()));
     Ok(())
+}
+
+/// Says what to do if root writes into another user's folder. That user's node could not open the new files.
+pub(crate) fn ownership_warning(data: &Path) -> Option<String> {
+    const ROOT: u32 = 0;
+    let is_root = std::fs::metadata("/proc/self").ok()?.uid() == ROOT;
+    let data = std::path::absolute(data).ok()?;
+    let folder = data.ancestors().find_map(|folder| std::fs::metadata(folder).ok())?;
+    let (user, group) = (folder.uid(), folder.gid());
+    let quoted = data.display().to_string().replace('\'', r"'\''");
+    (is_root && user != ROOT).then(|| {
+        format!(
+            "new files belong to root, but the folder belongs to user {user}. Before that user starts the node, run: \
+             chown -R {user}:{group} '{quoted}'"
+        )
+    })
 }
 
 /// The newest of the backups. They are read one at a time, to save memory.
@@ -106,6 +127,18 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn only_root_is_warned_and_only_about_the_folder_of_another_user() {
+        let folder = tempfile::tempdir().unwrap();
+        assert_eq!(ownership_warning(folder.path()), None);
+        // Only root can give a folder away.
+        let is_root = std::os::unix::fs::chown(folder.path(), Some(54_321), Some(54_322)).is_ok();
+        for data in [folder.path().to_owned(), folder.path().join("missing/data")] {
+            let remedy = format!("chown -R 54321:54322 '{}'", data.display());
+            assert_eq!(ownership_warning(&data).is_some_and(|warning| warning.ends_with(&remedy)), is_root);
+        }
+    }
 
     #[test]
     fn the_first_index_comes_from_the_clock_or_else_from_the_times_flag() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
@@ -177,4 +177,31 @@ fn a_folder_at_level_0_is_exported_without_changes_although_its_configuration_is
     assert!(output.status.success() && printed(&output).contains("db/conf is corrupt"), "{output:?}");
     assert_eq!(Backup::read(&file).unwrap(), whole);
     assert!(files(&data) == before, "the export changed the folder");
+}
+
+#[tokio::test]
+async fn root_is_told_how_to_return_new_files_to_the_owner_of_the_folder() {
+    let (mut cluster, data) = stopped_node().await;
+    let backup = cluster.folder.path().join("backup");
+    let empty = cluster.folder.path().join("it's empty");
+    fs::create_dir(&empty).unwrap();
+    // Only root can give a folder away. Other users must get no warning.
+    let is_root = [&data, &empty].iter().all(|folder| chown(folder, Some(54_321), Some(54_322)).is_ok());
+    let remedy = "chown -R 54321:54322 '";
+    let warns = |output: Output| {
+        assert!(output.status.success(), "{output:?}");
+        printed(&output).contains(remedy)
+    };
+    assert!(!warns(export(&data, &backup)), "this export creates no file in the folder");
+    fs::remove_file(data.join("LOCK")).unwrap();
+    assert_eq!(warns(export(&data, &backup)), is_root);
+
+    let restored =
+        run_to_end(&["restore", text(&backup), "--data", text(&empty), "--id", "n1", "--peers", "n1=127.0.0.1:1"]);
+    assert_eq!(printed(&restored).contains(r"/it'\''s empty'"), is_root, "{restored:?}");
+    assert_eq!(warns(restored), is_root);
+
+    cluster.nodes[0].start();
+    cluster.ready().await;
+    assert_eq!(cluster.nodes[0].log().contains(remedy), is_root);
 }
