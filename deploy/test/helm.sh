@@ -71,7 +71,8 @@ check_values() {
     helm lint --strict "$chart"
     for values in replicas=3 replicas=1,backup.enabled=false replicas=5,antiAffinity=preferred,storage.className=fast \
         tls.secretName=node,tls.clientSecretName=operator,example.enabled=true tls.secretName=node,backup.enabled=false \
-        maintenance=true,backup.claimName=mine,backup.reader=true zoneSpread=required,rollout.enabled=false; do
+        maintenance=true,backup.claimName=mine,backup.reader=true zoneSpread=required,rollout.enabled=false \
+        tls.secretName=node,tokens.fromCluster=true tls.secretName=node,tokens.url=https://127.0.0.1/jwks; do
         helm template other "$chart" --set "$values" | kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f - >/dev/null
     done
     expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
@@ -93,6 +94,13 @@ check_values() {
     reject tls/clientSecretName --set tls.secretName=node,backup.enabled=false,example.enabled=true
     reject tokens/keys --set 'tokens.grants.crawler={worker/search}'
     reject tokens/audience "${tokens[@]}" --set tls.secretName=node,tokens.audience=
+    reject tls/secretName --set tokens.fromCluster=true
+    reject oneOf "${tokens[@]}" --set tls.secretName=node,tokens.fromCluster=true
+    reject tokens/url --set tls.secretName=node,tokens.url=http://127.0.0.1/jwks
+    reject tokens/ca --set tls.secretName=node,tokens.url=https://127.0.0.1/jwks,tokens.ca=ca.crt
+    reject tokens/url --set tls.secretName=node,tokens.fromCluster=true --set-file "tokens.ca=$scratch/values/apiserver.crt"
+    expect 0 GOSSIP_TOKEN_KEYS_CA helm template other "$chart" --set tls.secretName=node,tokens.url=https://127.0.0.1/jwks \
+        --set-file "tokens.ca=$scratch/values/apiserver.crt"
 
     for keys in keys.json ' ' null '[]' '{}' '{"keys": []}' '{"keys": "text"}' '{"keys": [{"kty": "RSA"'; do
         reject 'tokens.keys must be a JSON Web Key Set' --set tls.secretName=node --set-literal "tokens.keys=$keys"

@@ -9,6 +9,7 @@ mod certificates;
 mod context;
 mod grants;
 mod http;
+mod issuer;
 mod jwks;
 mod policy;
 mod principal;

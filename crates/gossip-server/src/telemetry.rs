@@ -163,7 +163,7 @@ fn describe() {
         ("gossip_certificate_expires_seconds", "Time until the node's certificate or its CA expires."),
         (
             "gossip_reload_failed",
-            "1 while the files of this source cannot be reloaded, and their previous version is in use.",
+            "1 while this source cannot be reloaded or fetched, and its previous version is in use.",
         ),
         ("gossip_op_log_entries", "Responses stored so that retried requests are idempotent."),
         ("gossip_store_bytes", "The size of the data folder."),

@@ -41,11 +41,18 @@ tls:
   # Without tokens, the chart's jobs need a Secret with the same keys, for the role operator. Needs secretName.
   clientSecretName: ""
 
+# Nodes accept tokens if one of fromCluster, url and keys is set. Needs TLS.
 tokens:
-  # The output of `kubectl get --raw /openid/v1/jwks`. With it, nodes accept service account tokens. Needs TLS.
+  # Fetches the keys of service account tokens from this cluster's API server.
+  fromCluster: false
+  # Fetches the keys from another issuer's JSON Web Key Set, at an https:// URL.
+  url: ""
+  # A private CA for url, in PEM.
+  ca: ""
+  # A fixed JSON Web Key Set. You must update it when the issuer changes its keys.
   keys: ""
   audience: gossip
-  # Roles by subject, such as "system:serviceaccount:search:crawler": [worker/search]. The chart adds its own jobs. Needs keys.
+  # Roles by subject, such as "system:serviceaccount:search:crawler": [worker/search]. The chart adds its own jobs.
   grants: {}
 
 backup:

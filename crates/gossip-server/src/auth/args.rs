@@ -7,7 +7,7 @@ use gossip_core::coordination::Invalid;
 use gossip_core::mutants::Planted;
 use gossip_tls::{Credentials, Files};
 
-use super::policy::Policy;
+use super::policy::{Keys, Policy};
 use super::reload::flag_error;
 use super::{Auth, Tls};
 
@@ -23,9 +23,16 @@ pub struct AuthArgs {
     /// Trust nodes and clients whose certificates this CA signed
     #[arg(long, env = "GOSSIP_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
-    /// With --tls-cert: also accept tokens (JWTs) signed by a key in this JSON Web Key Set. Reloaded when it changes
-    #[arg(long, env = "GOSSIP_TOKEN_KEYS", value_name = "FILE")]
+    /// With --tls-cert: also accept tokens (JWTs) signed by a key in this JSON Web Key Set, a file or an https:// URL. Reloaded
+    /// when it changes
+    #[arg(long, env = "GOSSIP_TOKEN_KEYS", value_name = "FILE|URL")]
     pub token_keys: Option<PathBuf>,
+    /// Trust only this CA (PEM) for the URL in --token-keys [default: the system's CAs]
+    #[arg(long, env = "GOSSIP_TOKEN_KEYS_CA", value_name = "FILE")]
+    pub token_keys_ca: Option<PathBuf>,
+    /// Send the bearer token in this file to the URL in --token-keys
+    #[arg(long, env = "GOSSIP_TOKEN_KEYS_BEARER", value_name = "FILE")]
+    pub token_keys_bearer: Option<PathBuf>,
     /// The audience that tokens must have [default: gossip]
     #[arg(long, env = "GOSSIP_TOKEN_AUDIENCE", value_name = "NAME")]
     pub token_audience: Option<String>,
@@ -54,10 +61,12 @@ impl AuthArgs {
     /// # Errors
     /// The error identifies the invalid flag.
     pub fn build(self, id: &str, planted: Planted) -> Result<Auth, Invalid> {
-        let AuthArgs { tls_cert, tls_key, tls_ca, token_keys, token_audience, grants, plain, insecure } = self;
+        let AuthArgs { tls_cert, tls_key, tls_ca, token_keys, token_audience, grants, plain, insecure, .. } = self;
         let need_tls = [
             ("--plain", plain.is_some()),
             ("--token-keys", token_keys.is_some()),
+            ("--token-keys-ca", self.token_keys_ca.is_some()),
+            ("--token-keys-bearer", self.token_keys_bearer.is_some()),
             ("--token-audience", token_audience.is_some()),
             ("--grants", grants.is_some()),
         ];
@@ -74,7 +83,8 @@ impl AuthArgs {
                 let files = Files { ca, own: Some((cert, key)) };
                 let credentials = Credentials::node(format!("gossip:node/{id}"), files);
                 let credentials = credentials.map_err(flag_error)?;
-                let policy = Policy::open(token_keys, grants, token_audience)?;
+                let keys = Keys::open(token_keys, self.token_keys_ca, self.token_keys_bearer)?;
+                let policy = Policy::open(keys, grants, token_audience)?;
                 Some(Tls {
                     credentials,
                     policy,

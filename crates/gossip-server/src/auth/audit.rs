@@ -69,6 +69,11 @@ pub fn completed(context: &AuthContext, what: &str, resource: Resource<'_>, erro
 /// Counts and logs a denied request.
 pub(super) fn denied(context: &AuthContext, resource: Resource<'_>, reason: &'static str, why: &str) {
     metrics::counter!("gossip_refused_callers_total", "reason" => reason).increment(1);
+    log_denial(context, resource, reason, why);
+}
+
+/// Logs a denied request without counting it.
+pub(super) fn log_denial(context: &AuthContext, resource: Resource<'_>, reason: &'static str, why: &str) {
     let count = {
         let mut denials = DENIALS.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

@@ -16,7 +16,8 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Request};
 use tonic::{Extensions, Status};
 
 use super::audit::{self, Resource};
-use super::policy::Policy;
+use super::issuer::Undecided;
+use super::policy::{Policy, Verdict};
 use super::principal::{ANONYMOUS, Credential, Principal};
 use super::table::{Requirement, Rule, UNKNOWN, rule};
 
@@ -28,6 +29,9 @@ const FORWARDED_SUBJECT: &str = "gossip-behalf-name";
 
 /// How often a stream or a waiting request checks that its caller still has access.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The retry delay while the token keys are being fetched.
+const FETCH_DELAY: Duration = Duration::from_millis(200);
 
 /// The other end of a connection.
 #[derive(Clone, Debug)]
@@ -62,7 +66,7 @@ pub(super) struct Forwarded {
 /// `is_member` returns whether a node role belongs to a current member of the cluster.
 ///
 /// # Errors
-/// `UNAUTHENTICATED`, `FORBIDDEN`.
+/// `UNAUTHENTICATED`, `FORBIDDEN`, or a retryable error while the token's key may be new.
 pub fn authenticate(
     caller: &Caller,
     request: &mut Request<Body>,
@@ -89,7 +93,10 @@ pub fn authenticate(
         Requirement::AllTenants(kind) => role.kind >= kind && role.scope == ANY,
     });
     if !is_allowed {
-        return Err(context.denial(None));
+        return Err(match context.caller.credential {
+            Credential::Undecided(cause) => context.ask_to_retry(cause),
+            _ => context.denial(None),
+        });
     }
     if rule.is_none() && context.principal != Principal::Anonymous {
         return Err(Status::unimplemented("this node does not support the method"));
@@ -107,8 +114,12 @@ impl AuthContext {
     /// Looks up a caller's roles. A bearer token takes precedence over the connection's certificate.
     pub(super) fn new(caller: &Caller, authorization: Option<&HeaderValue>, rule: &'static Rule) -> Self {
         let mut caller = caller.clone();
-        if let Some(token) = authorization.and_then(bearer_token).and_then(|token| caller.policy.verify(token)) {
-            caller.credential = token.map_or_else(|problem| Credential::invalid(&problem), Credential::Token);
+        if let Some(verdict) = authorization.and_then(bearer_token).and_then(|token| caller.policy.verify(token)) {
+            caller.credential = match verdict {
+                Verdict::Valid(token) => Credential::Token(token),
+                Verdict::Invalid(problem) => Credential::invalid(&problem),
+                Verdict::Undecided(cause) => Credential::Undecided(cause),
+            };
         }
         let principal = caller.credential.resolve(&caller.policy);
         AuthContext { caller, principal, rule, forwarded: None }
@@ -245,6 +256,23 @@ impl AuthContext {
         };
         let message = format!("{} requires {required}, but the caller has {}", self.rule.call, self.principal);
         self.deny("FORBIDDEN", message, resource)
+    }
+
+    /// Workers exit on `UNAUTHENTICATED`, so this uses reasons that clients retry.
+    fn ask_to_retry(&self, cause: Undecided) -> Status {
+        let message = cause.message();
+        match cause {
+            Undecided::Fetching => {
+                // A routine key rotation must not raise the alert for refused callers.
+                audit::log_denial(self, Resource::default(), "OVERLOADED", message);
+                ErrorDetail::new("OVERLOADED", message).retry_after(FETCH_DELAY).into_status()
+            }
+            Undecided::FetchFailed => {
+                audit::denied(self, Resource::default(), "UNAUTHENTICATED", message);
+                // An indefinite error sends the client to another node, which may have the key.
+                ErrorDetail::new("TIMEOUT", message).definite(false).into_status()
+            }
+        }
     }
 
     fn deny(&self, reason: &'static str, message: String, resource: Option<Resource<'_>>) -> Status {

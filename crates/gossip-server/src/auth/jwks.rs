@@ -1,6 +1,7 @@
 //! Reads a JSON Web Key Set (RFC 7517). Issuers deviate from the standard's encoding, so each key is normalized first.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -10,12 +11,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// The keys that can verify tokens.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct KeySet {
-    /// The usable keys. Never empty.
+    /// The usable keys. Empty only before the first fetch from an issuer.
     pub(super) keys: Vec<Arc<Key>>,
     /// The unusable entries, each with the reason.
     pub(super) ignored: Vec<String>,
+    /// When the keys were requested from the issuer. `None` for a file.
+    pub(super) requested_at: Option<Instant>,
 }
 
 /// A public key for signatures.
@@ -50,10 +53,15 @@ struct Entry {
 
 impl KeySet {
     pub(super) fn parse(json: &str) -> Result<Self, String> {
-        let not_a_set = |problem: &dyn std::fmt::Display| format!("the file is not a JSON Web Key Set: {problem}");
+        Self::parse_from("the file", json)
+    }
+
+    /// `source` is the subject of the error messages.
+    pub(super) fn parse_from(source: &str, json: &str) -> Result<Self, String> {
+        let not_a_set = |problem: &dyn std::fmt::Display| format!("{source} is not a JSON Web Key Set: {problem}");
         let document: Value = serde_json::from_str(json).map_err(|e| not_a_set(&e))?;
         let entries = document["keys"].as_array().ok_or_else(|| not_a_set(&"it has no \"keys\" array"))?;
-        let mut set = KeySet { keys: Vec::new(), ignored: Vec::new() };
+        let mut set = KeySet::default();
         for (number, entry) in (1..).zip(entries) {
             match Entry::deserialize(entry).map_err(|e| e.to_string()).and_then(Key::new) {
                 Ok(key) => set.keys.push(Arc::new(key)),
@@ -63,7 +71,7 @@ impl KeySet {
         if set.keys.is_empty() {
             let reasons: String = set.ignored.iter().map(|entry| format!("; {entry}")).collect();
             return Err(format!(
-                "the file contains no public key for signatures (RSA, P-256, P-384 or Ed25519){reasons}"
+                "{source} contains no public key for signatures (RSA, P-256, P-384 or Ed25519){reasons}"
             ));
         }
         Ok(set)

@@ -1,4 +1,4 @@
-//! The token keys and the grants. Each file is reloaded on its own, so an error in one does not delay a change to the other.
+//! The token keys and the grants. Each is reloaded on its own, so an error in one does not delay a change to the other.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,8 +11,9 @@ use gossip_tls::MAX_TOKEN_BYTES;
 use sha2::{Digest, Sha256};
 
 use super::grants::Grants;
+use super::issuer::{Issuer, Undecided, read_file};
 use super::jwks::KeySet;
-use super::tokens::{self, VerifiedToken};
+use super::tokens::{self, TokenError, VerifiedToken};
 
 const DEFAULT_AUDIENCE: &str = "gossip";
 
@@ -25,7 +26,7 @@ const CACHE_SIZE: usize = 10_000;
 pub(super) struct Policy(Option<Arc<Inner>>);
 
 struct Inner {
-    keys: Option<WatchedFile<KeySet>>,
+    keys: Option<Keys>,
     grants: WatchedFile<Grants>,
     audience: String,
     /// Verified tokens, keyed by SHA-256 because tokens can be large.
@@ -38,13 +39,46 @@ impl fmt::Debug for Inner {
     }
 }
 
+/// The source of the token keys.
+pub(super) enum Keys {
+    File(WatchedFile<KeySet>),
+    Issuer(Box<Issuer>),
+}
+
+impl Keys {
+    /// Opens `--token-keys`, if it is given. The other two flags apply only to a URL.
+    pub(super) fn open(
+        source: Option<PathBuf>,
+        ca: Option<PathBuf>,
+        bearer: Option<PathBuf>,
+    ) -> Result<Option<Self>, Invalid> {
+        if let Some(url) = source.as_deref().and_then(Path::to_str).filter(|source| source.contains("://")) {
+            return Ok(Some(Keys::Issuer(Box::new(Issuer::new(url, ca, bearer)?))));
+        }
+        if let Some(flag) = ca.map(|_| "--token-keys-ca").or(bearer.map(|_| "--token-keys-bearer")) {
+            return Err(Invalid::new(flag, "requires a URL in --token-keys"));
+        }
+        source.map(|path| WatchedFile::open("--token-keys", path, KeySet::parse).map(Keys::File)).transpose()
+    }
+
+    fn get(&self) -> Arc<KeySet> {
+        match self {
+            Keys::File(file) => file.get(),
+            Keys::Issuer(issuer) => issuer.keys(),
+        }
+    }
+}
+
+/// The result of checking a token.
+pub(super) enum Verdict {
+    Valid(Arc<VerifiedToken>),
+    Invalid(String),
+    Undecided(Undecided),
+}
+
 impl Policy {
     /// Loads the files given by the flags.
-    pub(super) fn open(
-        keys: Option<PathBuf>,
-        grants: Option<PathBuf>,
-        audience: Option<String>,
-    ) -> Result<Self, Invalid> {
+    pub(super) fn open(keys: Option<Keys>, grants: Option<PathBuf>, audience: Option<String>) -> Result<Self, Invalid> {
         if audience.is_some() && keys.is_none() {
             return Err(Invalid::new("--token-audience", "requires --token-keys"));
         }
@@ -56,13 +90,13 @@ impl Policy {
         };
         Ok(Policy(Some(Arc::new(Inner {
             grants: WatchedFile::open("--grants", grants, Grants::parse)?,
-            keys: keys.map(|keys| WatchedFile::open("--token-keys", keys, KeySet::parse)).transpose()?,
+            keys,
             audience: audience.unwrap_or_else(|| DEFAULT_AUDIENCE.into()),
             cache: Mutex::default(),
         }))))
     }
 
-    fn keys(&self) -> Option<&WatchedFile<KeySet>> {
+    fn keys(&self) -> Option<&Keys> {
         self.0.as_ref()?.keys.as_ref()
     }
 
@@ -72,15 +106,22 @@ impl Policy {
         Some(self.0.as_ref()?.grants.reload())
     }
 
-    /// Like [`Policy::reload_grants`], for the token keys.
+    /// Like [`Policy::reload_grants`], for the token keys. With an issuer, it blocks until a fetch is due.
     pub(super) fn reload_keys(&self) -> Option<Result<bool, Invalid>> {
-        Some(self.keys()?.reload())
+        Some(match self.keys()? {
+            Keys::File(file) => file.reload(),
+            Keys::Issuer(issuer) => issuer.refresh(),
+        })
     }
 
     /// The entries of the key set that cannot verify tokens.
     pub(super) fn ignored_keys(&self) -> Vec<Invalid> {
-        let Some(file) = self.keys() else { return Vec::new() };
-        file.get().ignored.iter().map(|entry| invalid(file.flag, &file.path, entry)).collect()
+        let Some(keys) = self.keys() else { return Vec::new() };
+        let source = match keys {
+            Keys::File(file) => file.path.display().to_string(),
+            Keys::Issuer(issuer) => issuer.url.to_string(),
+        };
+        keys.get().ignored.iter().map(|entry| Invalid::new("--token-keys", format!("{source}: {entry}"))).collect()
     }
 
     /// The roles that the grants file assigns to a subject.
@@ -89,25 +130,33 @@ impl Policy {
     }
 
     /// Verifies a token's signature and claims. Returns `None` if this node does not accept tokens.
-    pub(super) fn verify(&self, token: &str) -> Option<Result<Arc<VerifiedToken>, String>> {
+    pub(super) fn verify(&self, token: &str) -> Option<Verdict> {
         let inner = self.0.as_ref()?;
         let keys = self.keys()?.get();
         if token.len() > MAX_TOKEN_BYTES {
-            return Some(Err(format!("the token has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len())));
+            return Some(Verdict::Invalid(format!(
+                "the token has {} bytes; the limit is {MAX_TOKEN_BYTES}",
+                token.len()
+            )));
         }
         let digest = Sha256::digest(token).into();
         let mut cache = lock(&inner.cache);
         if let Some(cached) = cache.get(&digest).filter(|cached| cached.recheck(&keys).is_ok()) {
-            return Some(Ok(Arc::clone(cached)));
+            return Some(Verdict::Valid(Arc::clone(cached)));
         }
-        let verified = tokens::verify(token, &keys, &inner.audience).map(Arc::new);
-        if let Ok(verified) = &verified {
-            if cache.len() >= CACHE_SIZE {
-                cache.clear();
+        Some(match (tokens::verify(token, &keys, &inner.audience).map(Arc::new), self.keys()?) {
+            (Ok(verified), _) => {
+                if cache.len() >= CACHE_SIZE {
+                    cache.clear();
+                }
+                cache.insert(digest, Arc::clone(&verified));
+                Verdict::Valid(verified)
             }
-            cache.insert(digest, Arc::clone(verified));
-        }
-        Some(verified)
+            (Err(TokenError::Unmatched(problem)), Keys::Issuer(issuer)) => {
+                issuer.report_unmatched(digest, &keys).map_or(Verdict::Invalid(problem), Verdict::Undecided)
+            }
+            (Err(error), _) => Verdict::Invalid(error.to_string()),
+        })
     }
 
     /// The current roles of a token that was verified earlier, or why it has none.
@@ -122,7 +171,7 @@ impl Policy {
 }
 
 /// The last valid contents of a text file.
-struct WatchedFile<T> {
+pub(super) struct WatchedFile<T> {
     flag: &'static str,
     path: PathBuf,
     parse: fn(&str) -> Result<T, String>,
@@ -152,8 +201,7 @@ impl<T> WatchedFile<T> {
 }
 
 fn read(flag: &str, path: &Path) -> Result<String, Invalid> {
-    let bytes = std::fs::read(path).map_err(|error| invalid(flag, path, error))?;
-    gossip_tls::text::decode(&bytes).map_err(|problem| invalid(flag, path, problem))
+    read_file(flag, path, gossip_tls::text::decode)
 }
 
 fn invalid(flag: &str, path: &Path, problem: impl fmt::Display) -> Invalid {

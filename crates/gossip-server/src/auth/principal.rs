@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use gossip_common::roles::{Role, RoleKind, SCHEME};
 
+use super::issuer::Undecided;
 use super::policy::Policy;
 use super::tokens::VerifiedToken;
 
@@ -21,6 +22,8 @@ pub(super) enum Credential {
     /// The URIs of a verified certificate. The connection is closed when the certificate becomes invalid.
     Certificate(Arc<[String]>),
     Token(Arc<VerifiedToken>),
+    /// A token that matches no key yet. It grants nothing, but the caller should retry.
+    Undecided(Undecided),
 }
 
 impl Credential {
@@ -51,13 +54,14 @@ impl Credential {
                 Ok(roles) => Principal::Roles(roles.into()),
                 Err(problem) => Principal::Unauthenticated(problem.into()),
             },
+            Credential::Undecided(cause) => Principal::Unauthenticated(cause.message().into()),
         }
     }
 
     /// For the audit log: a token's subject, or a certificate's first URI that is not a role.
     pub(super) fn subject(&self) -> Option<&str> {
         match self {
-            Credential::Fixed(_) => None,
+            Credential::Fixed(_) | Credential::Undecided(_) => None,
             Credential::Certificate(uris) => uris.iter().map(String::as_str).find(|uri| Role::from_uri(uri).is_none()),
             Credential::Token(token) => Some(&token.subject),
         }

@@ -13,7 +13,7 @@ use super::policy::Policy;
 use crate::log_throttle::LogThrottle;
 
 /// How often the files are reloaded. Open requests and connections are rechecked every second, so a change takes effect
-/// well within 10 s.
+/// well within 10 s. It is also the shortest time between two requests to a token issuer.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the same reload error is logged.

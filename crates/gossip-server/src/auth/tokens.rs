@@ -1,4 +1,4 @@
-//! Verifies bearer tokens (JWTs) against the issuer's public keys, without contacting the issuer.
+//! Verifies bearer tokens (JWTs) against the issuer's public keys.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -27,6 +27,16 @@ pub(super) struct VerifiedToken {
     key: Arc<Key>,
 }
 
+/// Why a token was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TokenError {
+    /// No key verifies the signature, but a newer one might.
+    #[error("{0}")]
+    Unmatched(String),
+    #[error("{0}")]
+    Invalid(String),
+}
+
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
@@ -44,11 +54,11 @@ impl VerifiedToken {
     }
 }
 
-/// Verifies a token's signature and claims. The error is a message for the caller.
-pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<VerifiedToken, String> {
+/// Verifies a token's signature and claims.
+pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<VerifiedToken, TokenError> {
     // This fails only if the provider is already installed.
     let _ = RING.install_default();
-    let header = decode_header(token).map_err(|error| explain(&error, audience))?;
+    let header = decode_header(token).map_err(|error| TokenError::Invalid(explain(&error, audience)))?;
     let mut validation = Validation::new(header.alg);
     validation.leeway = LEEWAY_SECONDS;
     validation.validate_nbf = true;
@@ -64,10 +74,10 @@ pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<Verif
         match decode::<Claims>(token, &key.decoding_key(), &validation).map(|token| token.claims) {
             Ok(claims) => return Ok(VerifiedToken { subject: claims.sub, expiry: claims.exp, key: Arc::clone(key) }),
             Err(error) if *error.kind() == ErrorKind::InvalidSignature => problem = Some(explain(&error, audience)),
-            Err(error) => return Err(explain(&error, audience)),
+            Err(error) => return Err(TokenError::Invalid(explain(&error, audience))),
         }
     }
-    Err(problem.unwrap_or_else(|| UNKNOWN_KEY.into()))
+    Err(TokenError::Unmatched(problem.unwrap_or_else(|| UNKNOWN_KEY.into())))
 }
 
 fn explain(error: &Error, audience: &str) -> String {
@@ -144,10 +154,13 @@ mod tests {
         let keys = KeySet::parse(KEYS).unwrap();
         for token in TOKENS.lines() {
             assert_eq!(verify(token, &keys, "gossip").unwrap().subject, "svc");
-            assert!(verify(token, &keys, "other").unwrap_err().contains("must be \"other\""));
+            assert!(verify(token, &keys, "other").unwrap_err().to_string().contains("must be \"other\""));
             let (signed, signature) = token.rsplit_once('.').unwrap();
             let other = format!("{signed}.{}{}", if signature.starts_with('A') { 'B' } else { 'A' }, &signature[1..]);
-            assert!(verify(&other, &keys, "gossip").unwrap_err().contains("signature is invalid"), "{other}");
+            assert!(
+                verify(&other, &keys, "gossip").unwrap_err().to_string().contains("signature is invalid"),
+                "{other}"
+            );
         }
     }
 
@@ -165,7 +178,7 @@ mod tests {
             "a.b.c".into(),
             String::new(),
         ] {
-            assert!(verify(&token, &keys, "gossip").unwrap_err().starts_with("the token"), "{token}");
+            assert!(verify(&token, &keys, "gossip").unwrap_err().to_string().starts_with("the token"), "{token}");
         }
         for (json, words) in
             [("", "not a JSON Web Key Set"), ("{\"keys\":[]}", "no public key"), ("[]", "not a JSON Web")]
@@ -203,7 +216,9 @@ mod tests {
     #[test]
     fn a_key_is_used_only_as_it_allows_and_every_ignored_key_is_reported() {
         let (keys, token) = with_rsa_field("alg", json!("PS256"));
-        assert!(verify(token, &keys, "gossip").unwrap_err().contains("uses RS256, but the key allows [PS256]"));
+        assert!(
+            verify(token, &keys, "gossip").unwrap_err().to_string().contains("uses RS256, but the key allows [PS256]")
+        );
         for (field, value, reason) in [
             ("use", json!("enc"), "\"use\" is \"enc\""),
             ("key_ops", json!(["encrypt"]), "lack \"verify\""),
@@ -214,7 +229,7 @@ mod tests {
             ("n", Value::Null, "has no \"n\""),
         ] {
             let (keys, token) = with_rsa_field(field, value);
-            assert_eq!(verify(token, &keys, "gossip").unwrap_err(), UNKNOWN_KEY);
+            assert_eq!(verify(token, &keys, "gossip").unwrap_err().to_string(), UNKNOWN_KEY);
             assert!(keys.ignored[0].starts_with("key 1 (kid \"r\")") && keys.ignored[0].contains(reason), "{keys:?}");
             assert!(keys.ignored[1].contains("shared secret"), "{keys:?}");
         }

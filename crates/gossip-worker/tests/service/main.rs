@@ -20,6 +20,7 @@ mod guard;
 mod indexes;
 mod interrupted_commands;
 mod interruptions;
+mod key_url;
 mod kit;
 mod levels;
 mod life;

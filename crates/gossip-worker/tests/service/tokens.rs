@@ -126,6 +126,7 @@ async fn invalid_token_files_are_rejected() {
     let bad = file("bad", "{}");
     let grants = file("grants", "a worker/b");
     let king = file("king", "a king/b");
+    let url = "https://127.0.0.1:1/jwks";
     let tls = certs.flags("n1");
     let tls: Vec<&str> = tls.iter().map(String::as_str).collect();
     for (tls, flags, words) in [
@@ -133,6 +134,13 @@ async fn invalid_token_files_are_rejected() {
         (&tls, vec!["--token-audience", "a", "--grants", &grants], "--token-audience: requires --token-keys"),
         (&tls, vec!["--token-keys", &bad, "--grants", &grants], "the file is not a JSON Web Key Set"),
         (&tls, vec!["--token-keys", &good, "--grants", &king], "line 1: \"king/b\" must be"),
+        (&tls, vec!["--token-keys", "http://127.0.0.1:1/jwks"], "must start with https://"),
+        (&tls, vec!["--token-keys", "https://ann:secret@127.0.0.1:1/"], "must not contain credentials"),
+        (&tls, vec!["--token-keys", "https://"], "the URL is invalid"),
+        (&tls, vec!["--token-keys", url, "--token-keys-ca", &bad], "contains no certificate"),
+        (&tls, vec!["--token-keys", url, "--token-keys-bearer", &grants], "must contain one token"),
+        (&tls, vec!["--token-keys", &good, "--token-keys-ca", &bad], "--token-keys-ca: requires a URL"),
+        (&[], vec!["--token-keys-bearer", &bad], "--token-keys-bearer: requires --tls-cert"),
         (&[], vec!["--token-keys", &good, "--grants", &grants], "--token-keys: requires --tls-cert"),
     ] {
         let ended = run_to_end(&[&usual[..], tls, &flags].concat());

@@ -48,13 +48,18 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
+{{/* Non-empty if the nodes accept tokens. */}}
+{{- define "gossip.hasTokens" -}}
+{{ if or .Values.tokens.keys .Values.tokens.url .Values.tokens.fromCluster }}yes{{ end }}
+{{- end }}
+
 {{/* A client's variables. They refer to the volumes of "gossip.clientVolumes". */}}
 {{- define "gossip.clientEnv" -}}
 - { name: GOSSIP_ENDPOINTS, value: {{ include "gossip.endpoints" . | quote }} }
 - { name: GOSSIP_TIMEOUT, value: 60s }
 {{- if .Values.tls.secretName }}
 - { name: GOSSIP_TLS_CA, value: /etc/gossip/client/ca.crt }
-{{- if .Values.tokens.keys }}
+{{- if include "gossip.hasTokens" . }}
 - { name: GOSSIP_TOKEN_FILE, value: /etc/gossip/client/token }
 {{- else }}
 - { name: GOSSIP_TLS_CERT, value: /etc/gossip/client/tls.crt }
@@ -77,7 +82,7 @@ securityContext:
   projected:
     defaultMode: 0440
     sources:
-      {{- if .Values.tokens.keys }}
+      {{- if include "gossip.hasTokens" . }}
       # Only the CA, never the nodes' key.
       - secret: { name: {{ .Values.tls.secretName | quote }}, items: [{ key: ca.crt, path: ca.crt }] }
       - serviceAccountToken: { audience: {{ .Values.tokens.audience | quote }}, expirationSeconds: 3600, path: token }
@@ -159,12 +164,17 @@ spec:
           volumeMounts:
             - { name: api, mountPath: /etc/gossip/api, readOnly: true }
       volumes:
-        - name: api
-          projected:
-            defaultMode: 0440
-            sources:
-              - serviceAccountToken: { path: token }
-              - configMap: { name: kube-root-ca.crt }
+        {{- include "gossip.apiVolume" $root | nindent 8 }}
+{{- end }}
+
+{{/* The credentials for the Kubernetes API. */}}
+{{- define "gossip.apiVolume" -}}
+- name: api
+  projected:
+    defaultMode: 0440
+    sources:
+      - serviceAccountToken: { path: token }
+      - configMap: { name: kube-root-ca.crt }
 {{- end }}
 
 {{/* A pod that binds the backup's claim, and checks that it is writable. */}}

@@ -35,6 +35,9 @@ spec:
       annotations: {{ toJson $annotations }}
     spec:
       {{- include "gossip.pod" . | nindent 6 }}
+      {{- if .Values.tokens.fromCluster }}
+      serviceAccountName: {{ .Release.Name }}-node
+      {{- end }}
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "gossip.selector" . | fromYaml)) }}
@@ -89,8 +92,17 @@ spec:
             - { name: GOSSIP_TLS_CERT, value: /etc/gossip/tls/tls.crt }
             - { name: GOSSIP_TLS_KEY, value: /etc/gossip/tls/tls.key }
             {{- end }}
-            {{- if .Values.tokens.keys }}
-            - { name: GOSSIP_TOKEN_KEYS, value: /etc/gossip/tokens/keys.json }
+            {{- if include "gossip.hasTokens" . }}
+            {{- if .Values.tokens.fromCluster }}
+            - { name: GOSSIP_TOKEN_KEYS, value: "https://kubernetes.default.svc/openid/v1/jwks" }
+            - { name: GOSSIP_TOKEN_KEYS_CA, value: /etc/gossip/api/ca.crt }
+            - { name: GOSSIP_TOKEN_KEYS_BEARER, value: /etc/gossip/api/token }
+            {{- else }}
+            - { name: GOSSIP_TOKEN_KEYS, value: {{ .Values.tokens.url | default "/etc/gossip/tokens/keys.json" | quote }} }
+            {{- end }}
+            {{- if .Values.tokens.ca }}
+            - { name: GOSSIP_TOKEN_KEYS_CA, value: /etc/gossip/tokens/ca.crt }
+            {{- end }}
             - { name: GOSSIP_TOKEN_AUDIENCE, value: {{ .Values.tokens.audience | quote }} }
             - { name: GOSSIP_GRANTS, value: /etc/gossip/tokens/grants }
             {{- end }}
@@ -101,16 +113,22 @@ spec:
             {{- if .Values.tls.secretName }}
             - { name: tls, mountPath: /etc/gossip/tls, readOnly: true }
             {{- end }}
-            {{- if .Values.tokens.keys }}
+            {{- if include "gossip.hasTokens" . }}
             - { name: tokens, mountPath: /etc/gossip/tokens, readOnly: true }
+            {{- end }}
+            {{- if .Values.tokens.fromCluster }}
+            - { name: api, mountPath: /etc/gossip/api, readOnly: true }
             {{- end }}
       volumes:
         - { name: tmp, emptyDir: {} }
         {{- if .Values.tls.secretName }}
         - { name: tls, secret: { secretName: {{ .Values.tls.secretName | quote }}, defaultMode: 0440 } }
         {{- end }}
-        {{- if .Values.tokens.keys }}
+        {{- if include "gossip.hasTokens" . }}
         - { name: tokens, configMap: { name: {{ .Release.Name }}-tokens } }
+        {{- end }}
+        {{- if .Values.tokens.fromCluster }}
+        {{- include "gossip.apiVolume" . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -1,10 +1,12 @@
+{{- if include "gossip.hasTokens" . }}
+{{- $json := trimPrefix "\ufeff" (.Values.tokens.keys | default "") }}
 {{- if .Values.tokens.keys }}
-{{- $json := trimPrefix "\ufeff" .Values.tokens.keys }}
 {{- $keys := get (fromJson $json) "keys" }}
 {{- if not (and (kindIs "slice" $keys) $keys) }}
 {{- fail "tokens.keys must be a JSON Web Key Set in UTF-8, with at least one key. To pass a file, use --set-file tokens.keys=FILE" }}
 {{- /* `helm lint` only logs the message above. An error makes it fail too. */}}
 {{- mustFirst "invalid tokens.keys" }}
+{{- end }}
 {{- end }}
 {{- $account := printf "system:serviceaccount:%s:%s" .Release.Namespace .Release.Name }}
 apiVersion: v1
@@ -13,7 +15,12 @@ metadata:
   name: {{ .Release.Name }}-tokens
   labels: {{- include "gossip.labels" . | nindent 4 }}
 data:
+  {{- if $json }}
   keys.json: {{ toJson $json }}
+  {{- end }}
+  {{- with .Values.tokens.ca }}
+  ca.crt: {{ toJson . }}
+  {{- end }}
   grants: |
     {{- if .Values.backup.enabled }}
     {{ $account }}-backup operator
@@ -24,4 +31,13 @@ data:
     {{- range $subject, $roles := .Values.tokens.grants }}
     {{ $subject }} {{ join " " $roles }}
     {{- end }}
+{{- end }}
+{{- if .Values.tokens.fromCluster }}
+---
+# It needs no role, because Kubernetes lets every service account read the keys.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Release.Name }}-node
+  labels: {{- include "gossip.labels" . | nindent 4 }}
 {{- end }}
