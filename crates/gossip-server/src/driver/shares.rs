@@ -126,7 +126,8 @@ mod tests {
     fn a_lane_beyond_the_limit_blocks_only_itself() {
         let shares = Shares::new(1_000);
         let _unread = shares.take(lane(0), 50_000);
-        assert_eq!((fill(&shares, 0).len(), fill(&shares, 1).len(), shares.used()), (0, 200, 50_000));
+        assert_eq!(shares.used(), 50_000);
+        assert_eq!((fill(&shares, 0).len(), fill(&shares, 1).len()), (0, 200));
     }
 
     #[test]
