@@ -152,11 +152,7 @@ impl Member<'_> {
             }
         };
         balance.items.values().for_each(Item::stop);
-        let late_grants = claims.for_each_concurrent(None, async |claimed| {
-            if let Ok(Some(guard)) = claimed {
-                let _ = guard.release().await;
-            }
-        });
+        let late_grants = claims.for_each_concurrent(None, release_unused);
         // If leaving fails, the membership expires.
         let _ = tokio::join!(self.client.leave_pool(self.run, self.worker), running.count(), late_grants);
         outcome
@@ -207,6 +203,12 @@ impl Member<'_> {
             return Ok(None);
         }
         Err(error)
+    }
+}
+
+async fn release_unused(claimed: Result<Option<LeaseGuard>, Error>) {
+    if let Ok(Some(guard)) = claimed {
+        let _ = guard.release().await;
     }
 }
 
