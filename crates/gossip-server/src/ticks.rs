@@ -49,8 +49,8 @@ fn for_cluster(op: Op) -> Command {
 /// The default byte quota for nodes with these memory limits, some of which may be unknown.
 fn default_quota(memories: &[Option<u64>], totals: &Totals) -> Option<u64> {
     let Some(smallest) = memories.iter().flatten().min() else { return totals.default_quota };
-    // The state may grow to 1.5 times the quota, and a snapshot may be as large as the state.
-    let fitting = (smallest.saturating_sub(FIXED_BYTES) / 3).max(SMALLEST_QUOTA) >> 20 << 20;
+    // The state may grow to 1.5 times the quota. With its snapshots, a state of job lists needs over twice its size.
+    let fitting = (smallest.saturating_sub(FIXED_BYTES) / 4).max(SMALLEST_QUOTA) >> 20 << 20;
     let current = totals.default_quota.unwrap_or(u64::MAX);
     // A larger state, as after an upgrade, accepts no new data but stays below the ceiling, so that its work continues.
     let needed = (totals.bytes / 5 * 4).next_multiple_of(SMALLEST_QUOTA);
@@ -71,10 +71,10 @@ mod tests {
 
     #[test]
     fn the_default_follows_the_smallest_node_and_rises_only_if_all_are_known() {
-        assert_eq!(quota(&[Some(4_096), Some(512)], 0, None), Some(117));
+        assert_eq!(quota(&[Some(4_096), Some(512)], 0, None), Some(88));
         assert_eq!(quota(&[Some(64)], 0, None), Some(8));
-        assert_eq!(quota(&[Some(4_096), None], 0, Some(117)), Some(117));
-        assert_eq!(quota(&[Some(4_096), Some(4_096)], 0, Some(117)), Some(1_312));
+        assert_eq!(quota(&[Some(4_096), None], 0, Some(88)), Some(88));
+        assert_eq!(quota(&[Some(4_096), Some(4_096)], 0, Some(88)), Some(984));
         assert_eq!(quota(&[None], 0, None), None);
     }
 
@@ -82,7 +82,7 @@ mod tests {
     fn a_larger_state_stays_below_the_ceiling_and_never_raises_the_default() {
         assert_eq!(quota(&[Some(512)], 300, None), Some(240));
         assert_eq!(quota(&[Some(512)], 350, Some(240)), Some(240));
-        assert_eq!(quota(&[Some(512)], 100, Some(240)), Some(117));
-        assert_eq!(quota(&[Some(512)], 175, Some(117)), Some(117));
+        assert_eq!(quota(&[Some(512)], 100, Some(240)), Some(88));
+        assert_eq!(quota(&[Some(512)], 130, Some(88)), Some(88));
     }
 }
