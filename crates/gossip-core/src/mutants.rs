@@ -78,6 +78,14 @@ mutants! {
     LimitCountsExpired = "limit-counts-expired",
     /// An Active shard can be skipped (violates invariant S3).
     ActiveShardSkippable = "active-shard-skippable",
+    /// An item is deleted when it is removed, although its lease is live (violates invariant S1).
+    RemovalEndsLease = "removal-ends-lease",
+    /// Fences start again after a tenant's last lock was deleted (violates invariant S2).
+    LockFenceRestarts = "lock-fence-restarts",
+    /// The byte quotas admit new shards without counting their metadata (a request above a quota succeeds).
+    QuotaIgnoresMetadata = "quota-ignores-metadata",
+    /// A retention time deletes a run that has not ended (violates invariant S8).
+    RetentionDeletesLiveRun = "retention-deletes-live-run",
     /// A leader proposes a command that the current cluster level does not allow (older nodes cannot decode it).
     CommandBeforeLevel = "command-before-level",
     /// The snapshot omits the op log (violates invariant S5).

@@ -13,6 +13,7 @@ use super::item::{self, Item};
 use super::limits::{MAX_ITEMS, MAX_MEMBERS, UNUSED_LOCK_MS};
 use super::oplog::{Outcome, RecentChanges};
 use super::quota::Quota;
+use super::rules;
 use super::run::{Context, Run};
 use super::shard::{Root, Shard, Slot};
 use super::size;
@@ -174,7 +175,10 @@ impl Run {
                 None => new.push((Root { range: Arc::new(item::range_of(&name)), metadata: item.0.clone() }, name)),
             }
         }
-        let bytes: u64 = new.iter().map(|(root, _)| size::of_new_shard(&root.range) + root.metadata.len() as u64).sum();
+        let bytes: u64 = new
+            .iter()
+            .map(|(root, _)| size::of_new_shard(&root.range) + rules::metadata_bytes(&root.metadata, cx.planted))
+            .sum();
         if !new.is_empty() {
             Quota { field: "items", max: MAX_ITEMS as u64, used: self.shards.count() }.admit(new.len() as u64)?;
             cx.room.shards.admit(new.len() as u64)?;
@@ -202,7 +206,7 @@ impl Run {
             }
         }
         for slot in slots {
-            let at = self.lease_end(slot, cx.now);
+            let at = rules::removal_time(cx, self.lease_end(slot, cx.now));
             self.pool_mut()?.set_deletion(slot, Some(at));
         }
         self.expire(cx.now);

@@ -7,7 +7,7 @@ use super::answer::{RunStatus, RunSummary, ShardStatus};
 use super::claims::Claims;
 use super::command::{Command, Cursor, Op};
 use super::error::Rejection;
-use super::ids::{Fence, Stamp};
+use super::ids::{Fence, RunId, Stamp};
 use super::oplog::CommandHash;
 use super::range::{Key, Range};
 use super::run::Context;
@@ -176,6 +176,26 @@ pub(super) fn skips_unparked(status: ShardStatus, planted: Planted) -> bool {
     status == ShardStatus::Active && planted.is(Mutant::ActiveShardSkippable)
 }
 
+/// A removed item is deleted only when its lease ends.
+pub(super) fn removal_time(cx: &Context, lease_end: Stamp) -> Stamp {
+    if cx.planted.is(Mutant::RemovalEndsLease) { cx.now } else { lease_end }
+}
+
+/// A deleted run raises its tenant's fence floor. So does the run of the tenant's locks.
+pub(super) fn raises_floor(run: &RunId, planted: Planted) -> bool {
+    !(planted.is(Mutant::LockFenceRestarts) && run.is_locks())
+}
+
+/// A new shard's metadata counts towards the byte quotas.
+pub(super) fn metadata_bytes(metadata: &[u8], planted: Planted) -> u64 {
+    if planted.is(Mutant::QuotaIgnoresMetadata) { 0 } else { metadata.len() as u64 }
+}
+
+/// The retention time starts only once the run has ended.
+pub(super) fn starts_retention(status: RunStatus, planted: Planted) -> bool {
+    status.is_terminal() || planted.is(Mutant::RetentionDeletesLiveRun)
+}
+
 /// An operation enters the log only once every node can decode it.
 pub(super) fn required_level(command: &Command, planted: Planted) -> Level {
     match &command.op {
@@ -184,6 +204,7 @@ pub(super) fn required_level(command: &Command, planted: Planted) -> Level {
         | Op::SetQuotas(_)
         | Op::Tick { .. }
         | Op::CreatePool { .. }
+        | Op::Lock { .. }
         | Op::ReportItem { .. } => Level::QUOTAS_AND_POOLS,
         Op::SetRunLimit { .. } | Op::Skip { .. } if !planted.is(Mutant::CommandBeforeLevel) => Level::LIMITS_AND_SKIPS,
         _ => Level::default(),

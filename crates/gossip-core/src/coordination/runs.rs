@@ -58,8 +58,12 @@ impl Run {
         cx.room.shards.admit(specs.len() as u64)?;
         self.check_names(specs)?;
         let ranges = self.check_overlaps(specs)?;
-        cx.room
-            .admit_bytes(specs.iter().map(|spec| size::of_new_shard(&spec.range) + spec.metadata.len() as u64).sum())?;
+        cx.room.admit_bytes(
+            specs
+                .iter()
+                .map(|spec| size::of_new_shard(&spec.range) + rules::metadata_bytes(&spec.metadata, cx.planted))
+                .sum(),
+        )?;
         for (spec, range) in specs.iter().zip(ranges) {
             self.add_root(spec.shard.clone(), Root { range, metadata: spec.metadata.clone() }, cx.floor);
         }

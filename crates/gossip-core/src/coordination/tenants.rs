@@ -167,7 +167,9 @@ impl State {
     fn remove_run(&mut self, name: &TenantId, run_name: &RunId) {
         let Some(tenant) = self.data.tenants.get_mut(name) else { return };
         let Some(run) = tenant.runs.remove(run_name) else { return };
-        tenant.floor = tenant.floor.max(run.shards.highest_fence());
+        if rules::raises_floor(run_name, self.planted) {
+            tenant.floor = tenant.floor.max(run.shards.highest_fence());
+        }
         let is_idle = tenant.runs.is_empty();
         self.account(name, run_name, Footprint::of(&run), Footprint::default());
         (self.discard)(Box::new(run));
