@@ -6,49 +6,39 @@
 
 mod check;
 mod encoding;
+mod oplog;
+mod pool;
+mod quotas;
 pub mod request;
 mod run;
 mod shape;
 mod shard;
+mod size;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
 pub use check::{Checked, Mismatch, Response, same, wrong};
 pub use encoding::{Missing, record};
+pub use quotas::{QuotaTable, Quotas};
 pub use request::{
-    Answer, Bytes, Cursor, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView, Status,
-    Write,
+    Answer, Bytes, Cursor, Expected, Grant, Id, Item, LeaseId, Mutation, NewShard, QuotaChange, Range, Refusal,
+    Request, Root, RunView, Status, Write,
 };
-pub use run::{Expected, Run};
+pub use run::{Kind, Member, Run};
 pub use shard::{Lease, Moment, Shard};
 
 pub(crate) use check::{broken_by, tested_invariants};
 pub(crate) use encoding::{read_bytes, read_cursor, read_range};
-pub(crate) use run::{ANSWER_BYTES, ANSWERS};
+pub(crate) use oplog::{ANSWER_BYTES, ANSWERS};
 
+use oplog::RecentChanges;
 use run::Entry;
-
-/// The number of deletions that are retained per tenant, to deduplicate retries.
-const DELETIONS: usize = 1_024;
-
-/// A tenant's quotas. The defaults are the service's.
-#[derive(Clone, Copy, Debug)]
-pub struct Quotas {
-    pub runs: usize,
-    pub shards: u64,
-}
-
-impl Default for Quotas {
-    fn default() -> Self {
-        Quotas { runs: 10_000, shards: 1_000_000 }
-    }
-}
 
 /// All tenants.
 #[derive(Clone, Debug, Default)]
 pub struct Service {
     tenants: HashMap<Id, Tenant>,
-    quotas: Quotas,
+    quotas: QuotaTable,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -57,7 +47,7 @@ struct Tenant {
     shards: u64,
     /// The highest fence of the runs that were deleted.
     floor: u64,
-    deletions: VecDeque<(Request, u64)>,
+    deletions: RecentChanges,
 }
 
 /// A log entry with a mutation.
@@ -84,7 +74,21 @@ pub enum UndoState {
 impl Service {
     /// An empty service with these quotas.
     pub fn new(quotas: Quotas) -> Self {
-        Service { quotas, ..Service::default() }
+        Service { quotas: QuotaTable::new(quotas), ..Service::default() }
+    }
+
+    pub fn quotas(&self) -> &QuotaTable {
+        &self.quotas
+    }
+
+    /// The size of all runs.
+    pub fn bytes(&self) -> u64 {
+        self.tenants.values().map(Tenant::bytes).sum()
+    }
+
+    /// Deletes all that is due at this time. Call it before each entry, unless the log has no retention, pools or locks.
+    pub fn expire(&mut self, at: Moment) {
+        self.tenants.values_mut().for_each(|tenant| tenant.expire(at));
     }
 
     /// Every run, with its tenant name and run name.
@@ -131,42 +135,54 @@ impl Service {
     /// The outcome that the mutation must have.
     pub fn expected(&self, logged: &Logged<'_>) -> Expected {
         let request = logged.request;
-        let malformed = request.mutation.malformed();
+        let malformed = request.malformed();
         if !malformed.is_empty() {
             return Expected::Refused(malformed);
         }
-        let Some(tenant) = self.tenants.get(&request.tenant) else { return expected_without_run(request) };
-        if request.mutation == Mutation::DeleteRun {
-            return tenant.expected_deletion(request);
+        let empty = Tenant::default();
+        let tenant = self.tenants.get(&request.tenant).unwrap_or(&empty);
+        match &request.mutation {
+            Mutation::Tick { .. } => return Expected::New,
+            Mutation::SetQuotas(change) => return self.quotas.expected(request, change),
+            Mutation::DeleteRun => return tenant.expected_deletion(request),
+            _ => {}
         }
-        match (tenant.runs.get(&request.run), &request.mutation) {
-            (Some(run), _) => run.expected(&tenant.entry(logged, self.quotas), request),
-            (None, Mutation::CreateRun { .. }) if tenant.runs.len() >= self.quotas.runs => {
-                Expected::Refused(vec!["limit-exceeded"])
-            }
-            _ => expected_without_run(request),
+        let entry = tenant.entry(logged, &self.quotas);
+        if let Some(run) = tenant.runs.get(&request.run) {
+            return match run.expected(&entry, request) {
+                Expected::New => self.refuses_bytes(&entry, request, run, false).into(),
+                other => other,
+            };
         }
+        let Some(run) = Run::created_by(&request.mutation) else { return Some("run-not-found").into() };
+        let mut refused = run.refuses_in_pool(&entry, &request.mutation);
+        refused.extend((tenant.runs.len() as u64 >= self.quotas.runs(&request.tenant)).then_some("limit-exceeded"));
+        if refused.is_empty() { self.refuses_bytes(&entry, request, &run, true).into() } else { refused.into() }
+    }
+
+    /// Checks an otherwise valid request against the byte quotas and the ceiling. If `is_new`, the request creates `run`.
+    fn refuses_bytes(&self, entry: &Entry<'_>, request: &Request, run: &Run, is_new: bool) -> Option<Refusal> {
+        // A tenant has a byte quota whenever the cluster has one.
+        let quota = self.quotas.bytes(&request.tenant)?;
+        let added = run.added_bytes(&request.mutation, is_new);
+        let of_tenant = || self.tenants.get(&request.tenant).map_or(0, Tenant::bytes);
+        let exceeds_quota = added > 0
+            && (of_tenant() + added > quota
+                || self.quotas.cluster_bytes().is_some_and(|max| self.bytes() + added > max));
+        let is_stopped = run.is_stopped_by_ceiling(entry, &request.mutation)
+            && self.quotas.ceiling().is_some_and(|ceiling| self.bytes() >= ceiling);
+        (exceeds_quota || is_stopped).then_some("limit-exceeded")
     }
 
     /// Applies a mutation whose outcome is [`Expected::New`].
     pub fn execute(&mut self, logged: &Logged<'_>) -> Answer {
         let request = logged.request;
-        let tenant = self.tenants.entry(request.tenant.clone()).or_default();
-        if request.mutation == Mutation::DeleteRun {
-            tenant.delete(logged.index, request);
-            return Answer::Deleted;
+        match &request.mutation {
+            Mutation::Tick { default_quota } => self.quotas.set_default_cluster_bytes(*default_quota),
+            Mutation::SetQuotas(change) => self.quotas.change(logged.index, request, change),
+            _ => return self.tenants.entry(request.tenant.clone()).or_default().execute(logged, &self.quotas),
         }
-        let entry = tenant.entry(logged, self.quotas);
-        let Some(run) = tenant.runs.get_mut(&request.run) else {
-            let run = Run::created(logged.index, request);
-            let view = run.view();
-            tenant.runs.insert(request.run.clone(), run);
-            return Answer::Run(view);
-        };
-        let before = run.shards.len();
-        let answer = run.execute(&entry, request);
-        tenant.shards += (run.shards.len() - before) as u64;
-        answer
+        Answer::Done
     }
 
     pub fn run(&self, tenant: &str, run: &str) -> Option<&Run> {
@@ -178,31 +194,54 @@ impl Service {
     }
 }
 
-fn expected_without_run(request: &Request) -> Expected {
-    let creates = matches!(request.mutation, Mutation::CreateRun { .. });
-    (!creates).then_some("run-not-found").into()
-}
-
 impl Tenant {
-    fn entry<'a>(&self, logged: &Logged<'a>, quotas: Quotas) -> Entry<'a> {
+    fn bytes(&self) -> u64 {
+        self.runs.values().map(Run::bytes).sum()
+    }
+
+    fn execute(&mut self, logged: &Logged<'_>, quotas: &QuotaTable) -> Answer {
+        let request = logged.request;
+        if request.mutation == Mutation::DeleteRun {
+            self.delete(logged.index, request);
+            return Answer::Deleted;
+        }
+        let entry = self.entry(logged, quotas);
+        if let Some(created) = Run::created_by(&request.mutation) {
+            self.runs.entry(request.run.clone()).or_insert(created);
+        }
+        let Some(run) = self.runs.get_mut(&request.run) else { return Answer::Done };
+        self.shards -= run.shards.len() as u64;
+        let answer = run.execute(&entry, request);
+        self.shards += run.shards.len() as u64;
+        answer
+    }
+
+    fn expire(&mut self, at: Moment) {
+        self.runs.retain(|_, run| {
+            run.expire(at);
+            let is_due = run.is_due(at);
+            if is_due {
+                self.floor = self.floor.max(run.highest_fence());
+            }
+            !is_due
+        });
+        self.shards = self.runs.values().map(|run| run.shards.len() as u64).sum();
+    }
+
+    fn entry<'a>(&self, logged: &Logged<'a>, quotas: &QuotaTable) -> Entry<'a> {
         let Logged { index, at, claimed, rotates_claims, .. } = *logged;
-        let room = quotas.shards.saturating_sub(self.shards);
+        let room = quotas.shards(&logged.request.tenant).saturating_sub(self.shards);
         Entry { index, at, claimed, rotates_claims, floor: self.floor, room }
     }
 
     fn expected_deletion(&self, request: &Request) -> Expected {
         // Check this first, because a run with the same name may have been created since.
-        if let Some((first, at)) = self.deletions.iter().find(|(first, _)| first.op_id == request.op_id) {
-            let same = first == request;
-            return if same {
-                Expected::Repeated(Answer::Deleted, *at)
-            } else {
-                Expected::Refused(vec!["op-id-conflict"])
-            };
+        if let Some(retry) = self.deletions.expected(request, &Answer::Deleted) {
+            return retry;
         }
         match self.runs.get(&request.run) {
             None => Some("run-not-found"),
-            Some(run) if run.knows(&request.op_id) => Some("op-id-conflict"),
+            Some(run) if run.op_log.expected(request).is_some() => Some("op-id-conflict"),
             Some(run) => run.status.refuses(&request.mutation),
         }
         .into()
@@ -210,11 +249,8 @@ impl Tenant {
 
     fn delete(&mut self, index: u64, request: &Request) {
         let Some(run) = self.runs.remove(&request.run) else { return };
-        self.floor = run.shards.values().map(|shard| shard.fence).chain([self.floor]).max().unwrap_or(0);
+        self.floor = self.floor.max(run.highest_fence());
         self.shards -= run.shards.len() as u64;
-        self.deletions.push_back((request.clone(), index));
-        if self.deletions.len() > DELETIONS {
-            self.deletions.pop_front();
-        }
+        self.deletions.remember(request, index);
     }
 }

@@ -2,7 +2,7 @@
 
 use gossip_check::service::{self, Grant, LeaseId, Mutation, NewShard, Request, Root, RunView, Shard, Status, Write};
 use gossip_core::coordination::answer::{ChildShard, LeaseView};
-use gossip_core::coordination::{Answer, Command, Cursor, Op, Range, ShardSpec, ShardView};
+use gossip_core::coordination::{Answer, Command, Cursor, Item, Op, Range, ShardSpec, ShardView};
 
 /// Converts an error reason to the format used in histories.
 pub fn in_history(reason: &str) -> String {
@@ -23,6 +23,10 @@ fn status(name: &str) -> Status {
 
 fn root(spec: &ShardSpec) -> Root {
     Root { shard: spec.shard.as_str().into(), range: range(&spec.range), metadata: spec.metadata[..].into() }
+}
+
+fn item(item: &Item) -> service::Item {
+    service::Item { shard: item.shard().as_str().into(), bytes: item.0[..].into() }
 }
 
 fn part(child: &ChildShard) -> NewShard {
@@ -57,6 +61,31 @@ pub fn request(command: &Command) -> Request {
             write(command, Write::SplitReplace { cuts: cuts.iter().map(|cut| cut[..].into()).collect() })
         }
         Op::SplitResidual { at, .. } => write(command, Write::SplitResidual { at: at[..].into() }),
+        Op::ReportItem { reason, .. } => write(command, Write::ReportItem { reason: reason[..].into() }),
+        Op::SetRunRetention { retention_ms } => Mutation::SetRunRetention { retention_ms: *retention_ms },
+        Op::SetQuotas(change) => Mutation::SetQuotas(service::QuotaChange {
+            is_for_tenant: change.is_for_tenant,
+            cluster_bytes: change.cluster_bytes,
+            bytes: change.bytes,
+            shards: change.shards,
+            runs: change.runs,
+        }),
+        Op::Tick { default_quota } => Mutation::Tick { default_quota: *default_quota },
+        Op::CreatePool { metadata, items } => {
+            Mutation::CreatePool { metadata: metadata[..].into(), items: items.iter().map(item).collect() }
+        }
+        Op::AddItems { items } => Mutation::AddItems { items: items.iter().map(item).collect() },
+        Op::RemoveItems { items } => Mutation::RemoveItems { items: items.iter().map(item).collect() },
+        Op::JoinPool { worker, lease_ms, capacity } => Mutation::JoinPool {
+            worker: worker.as_str().into(),
+            lease_ms: *lease_ms,
+            capacity: capacity.map(u64::from),
+        },
+        Op::LeavePool { worker } => Mutation::LeavePool { worker: worker.as_str().into() },
+        // The time waited only orders the leader's queue, and may differ between retries.
+        Op::Lock { name, worker, lease_ms, waited_ms: _ } => {
+            Mutation::Lock { name: item(name), worker: worker.as_str().into(), lease_ms: *lease_ms }
+        }
     };
     let run = command.run.as_str().into();
     let op_id = command.op_id.to_string().into();
@@ -89,9 +118,12 @@ pub fn answer(answer: &Answer) -> service::Answer {
             metadata: grant.metadata[..].into(),
         }),
         Answer::Renewed { granted, deadline } => service::Answer::Renewed { granted: granted.0, deadline: deadline.0 },
-        Answer::Checkpointed { .. } | Answer::Released | Answer::Completed | Answer::Parked | Answer::Skipped => {
-            service::Answer::Done
-        }
+        Answer::Checkpointed { .. }
+        | Answer::Released
+        | Answer::Completed
+        | Answer::Parked
+        | Answer::Skipped
+        | Answer::Done => service::Answer::Done,
         Answer::Unparked { fence } => service::Answer::Unparked { fence: fence.0 },
         Answer::Replaced { children } => service::Answer::Replaced(children.iter().map(part).collect()),
         Answer::Split { residual } => service::Answer::Split(part(residual)),

@@ -18,7 +18,7 @@
 //! | A2 | a node serves and has caught up within 5 s after its fault | `world/availability` |
 //! | A3 | a queued caller gets a free shard within 3 s, and a wait ends at its stated time | `world/waits` |
 //! | A4 | no node stays ready for 3 s while it is cut off or lacks a committed entry | `world/availability` |
-//! | state | every node's records match the responses; every rejection has the right reason | `ledger`, `model` |
+//! | state | every node's records match the responses; every rejection has the right reason | `ledger`, `model`, `records` |
 //! | disk | a node recovers and sends exactly what it wrote, and never serves from a damaged disk | `world/disk`, `world/process` |
 //! | voters | a new node has data before it votes; a removal leaves a reachable majority | `world/operator`, `world/configuration` |
 //! | stopped | a node starts from a healthy disk, and its core never reports a fatal error | `world/process` |
@@ -29,6 +29,7 @@ mod elections;
 pub mod ledger;
 mod logs;
 pub mod model;
+mod records;
 
 use std::fmt;
 

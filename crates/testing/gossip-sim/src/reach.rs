@@ -72,6 +72,8 @@ events! {
     LimitReached = "limit-reached",
     /// A parked shard was skipped.
     Skipped = "skipped",
+    /// A byte quota prevented new data.
+    ByteQuotaReached = "byte-quota-reached",
     /// A fault was triggered during an election.
     FaultInElection = "fault-in-election",
     /// A fault was triggered during a leadership transfer.

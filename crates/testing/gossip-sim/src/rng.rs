@@ -58,6 +58,8 @@ pub enum Subject {
     Cancels,
     /// The number of workers that contend in liveness mode.
     Contenders,
+    /// Whether the workers use locks and a pool.
+    Pools,
 }
 
 impl Subject {
@@ -89,6 +91,8 @@ impl Subject {
             Subject::Probe => (28, 0, 0),
             Subject::Cancels => (29, 0, 0),
             Subject::Contenders => (30, 0, 0),
+            // With this number, none of the regression seeds uses pools.
+            Subject::Pools => (37, 0, 0),
         };
         mix(mix((u64::from(a) << 32) | u64::from(b)).wrapping_add(kind))
     }

@@ -116,7 +116,7 @@ pub(crate) fn broken_by(refusal: &str) -> &'static str {
         "op-id-conflict" => "S5",
         "cursor-regression" | "cursor-out-of-range" => "S7",
         "split-point-invalid" | "shard-exists" | "shard-overlap" | "run-not-found" | "shard-not-found" => "S4",
-        "limit-exceeded" | "invalid-argument" => "L",
+        "limit-exceeded" | "invalid-argument" | "wrong-run-kind" => "L",
         _ => "S3",
     }
 }

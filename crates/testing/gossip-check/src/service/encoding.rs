@@ -88,6 +88,16 @@ impl Request {
             Mutation::Claim { worker, lease_ms } => leased(value, worker, *lease_ms),
             Mutation::Unpark { shard } | Mutation::Skip { shard } => value.with("shard", &shard[..]),
             Mutation::SetRunLimit { limit } => value.with("limit", limit.map(number)),
+            // No history records these.
+            Mutation::SetRunRetention { .. }
+            | Mutation::SetQuotas(_)
+            | Mutation::Tick { .. }
+            | Mutation::CreatePool { .. }
+            | Mutation::AddItems { .. }
+            | Mutation::RemoveItems { .. }
+            | Mutation::JoinPool { .. }
+            | Mutation::LeavePool { .. }
+            | Mutation::Lock { .. } => value,
             Mutation::Write(held, write) => {
                 let value = value.with("shard", &held.shard[..]).with("worker", &held.worker[..]);
                 let value = value.with("fence", number(held.fence));
@@ -96,7 +106,7 @@ impl Request {
                     Write::Checkpoint(to) => value.with("cursor", cursor(Some(to))),
                     Write::Release => value,
                     Write::Complete(to) => value.with("cursor", cursor(to.as_ref())),
-                    Write::Park { reason } => value.with("reason", &reason[..]),
+                    Write::Park { reason } | Write::ReportItem { reason } => value.with("reason", &reason[..]),
                     Write::SplitReplace { cuts } => {
                         value.with("cuts", cuts.iter().map(|cut| bytes(cut)).collect::<Vec<_>>())
                     }

@@ -38,6 +38,25 @@ pub struct Root {
     pub metadata: Bytes,
 }
 
+/// An item of a pool, or the name of a lock.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Item {
+    /// The name that the service derives from the bytes.
+    pub shard: Id,
+    pub bytes: Bytes,
+}
+
+/// New quotas. An absent number leaves a quota unchanged, and 0 restores its default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct QuotaChange {
+    /// Whether `bytes`, `shards` and `runs` apply to the request's tenant, or to every tenant that has none of its own.
+    pub is_for_tenant: bool,
+    pub cluster_bytes: Option<u64>,
+    pub bytes: Option<u64>,
+    pub shards: Option<u64>,
+    pub runs: Option<u64>,
+}
+
 /// A mutation request. A retry is equal to the original.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
@@ -63,6 +82,15 @@ pub enum Mutation {
     SetRunLimit { limit: Option<u64> },
     Skip { shard: Id },
     Write(LeaseId, Write),
+    SetRunRetention { retention_ms: Option<u64> },
+    SetQuotas(QuotaChange),
+    Tick { default_quota: u64 },
+    CreatePool { metadata: Bytes, items: Vec<Item> },
+    AddItems { items: Vec<Item> },
+    RemoveItems { items: Vec<Item> },
+    JoinPool { worker: Id, lease_ms: u64, capacity: Option<u64> },
+    LeavePool { worker: Id },
+    Lock { name: Item, worker: Id, lease_ms: u64 },
 }
 
 /// An operation under a lease.
@@ -75,6 +103,7 @@ pub enum Write {
     Park { reason: Id },
     SplitReplace { cuts: Vec<Bytes> },
     SplitResidual { at: Bytes },
+    ReportItem { reason: Id },
 }
 
 /// The status of a run or a shard.
@@ -144,7 +173,54 @@ pub struct NewShard {
 /// Why a mutation is rejected: a reason from the service's error table, in lower case with dashes.
 pub type Refusal = &'static str;
 
+/// The outcome that a mutation must have.
+#[derive(Clone, Debug)]
+pub enum Expected {
+    /// The mutation is rejected for one of these reasons. Their order is unspecified.
+    Refused(Vec<Refusal>),
+    /// The mutation is a retry, and gets the original response from the given log entry.
+    Repeated(Answer, u64),
+    /// The mutation takes effect.
+    New,
+}
+
+impl From<Option<Refusal>> for Expected {
+    fn from(refused: Option<Refusal>) -> Self {
+        refused.map_or(Expected::New, |why| Expected::Refused(vec![why]))
+    }
+}
+
+impl From<Vec<Refusal>> for Expected {
+    fn from(refused: Vec<Refusal>) -> Self {
+        if refused.is_empty() { Expected::New } else { Expected::Refused(refused) }
+    }
+}
+
+impl Cursor {
+    /// The size of the key and the token.
+    pub(super) fn bytes(&self) -> usize {
+        self.key.len() + self.token.len()
+    }
+}
+
+impl Item {
+    /// The shard that stands for the item.
+    pub(super) fn root(&self) -> Root {
+        let bound = |last: u8| [self.shard.as_bytes(), &[last]].concat().into();
+        Root {
+            shard: self.shard.clone(),
+            range: Range { start: bound(0), end: bound(1) },
+            metadata: self.bytes.clone(),
+        }
+    }
+}
+
 impl Range {
+    /// The size of both keys.
+    pub(super) fn bytes(&self) -> usize {
+        self.start.len() + self.end.len()
+    }
+
     pub fn owns(&self, key: &[u8]) -> bool {
         *self.start <= *key && (self.end.is_empty() || *key < *self.end)
     }
@@ -204,7 +280,17 @@ impl Mutation {
                 Write::Park { .. } => "park",
                 Write::SplitReplace { .. } => "split-replace",
                 Write::SplitResidual { .. } => "split-residual",
+                Write::ReportItem { .. } => "report-item",
             },
+            Mutation::SetRunRetention { .. } => "set-run-retention",
+            Mutation::SetQuotas(_) => "set-quotas",
+            Mutation::Tick { .. } => "tick",
+            Mutation::CreatePool { .. } => "create-pool",
+            Mutation::AddItems { .. } => "add-items",
+            Mutation::RemoveItems { .. } => "remove-items",
+            Mutation::JoinPool { .. } => "join-pool",
+            Mutation::LeavePool { .. } => "leave-pool",
+            Mutation::Lock { .. } => "lock",
         }
     }
 

@@ -1,17 +1,14 @@
-//! The model of a run: its shards, its op log, and the order of checks.
+//! The model of a run: its shards, and the order of checks.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use super::oplog::{ANSWERS, ITEM_ANSWERS, OpLog};
 use super::request::{
-    Answer, Bytes, Cursor, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView, Status,
-    Write,
+    Answer, Bytes, Cursor, Expected, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView,
+    Status, Write,
 };
 use super::shape::ROOTS;
 use super::shard::{Moment, Shard};
-
-/// Limits of a shard's op log: the number of responses, and their bytes of ranges and cursors.
-pub(crate) const ANSWERS: usize = 64;
-pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 
 /// The context in which a request is evaluated.
 #[derive(Clone, Copy, Debug)]
@@ -29,84 +26,97 @@ pub(super) struct Entry<'a> {
     pub(super) room: u64,
 }
 
-/// An entry of the op log.
-#[derive(Clone, Debug)]
-struct OpLogEntry {
-    request: Request,
-    answer: Answer,
-    index: u64,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Plain,
+    Pool,
+    Locks,
 }
 
-/// A shard's evictable responses, oldest first, each with its size.
-#[derive(Clone, Debug, Default)]
-struct EvictableResponses {
-    answers: VecDeque<(Id, usize)>,
-    bytes: usize,
+/// A member of a pool.
+#[derive(Clone, Debug)]
+pub struct Member {
+    pub worker: Id,
+    pub deadline: u64,
+    pub capacity: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Run {
+    pub kind: Kind,
     pub status: Status,
     pub shards: BTreeMap<Id, Shard>,
     /// The maximum number of live leases.
     pub limit: Option<u64>,
-    roots: u64,
+    pub retention_ms: Option<u64>,
+    /// Why shards were parked, or why the work on items fails. Histories do not record reasons.
+    pub reasons: HashMap<Id, Id>,
+    /// In the order in which they joined.
+    pub members: Vec<Member>,
+    /// The items that are being removed.
+    pub removing: BTreeSet<Id>,
+    /// The time from which the retention counts, once the run has ended.
+    retained_since: u64,
+    /// The time of each lock's last release.
+    pub(super) released: HashMap<Id, u64>,
+    /// The highest fence of the deleted shards, and how many of them no new shard has replaced.
+    pub(super) deleted_fence: u64,
+    pub(super) deleted_shards: usize,
+    pub(super) metadata_bytes: usize,
+    pub(super) roots: u64,
     children: u64,
-    known: HashMap<Id, OpLogEntry>,
-    rings: HashMap<Id, EvictableResponses>,
+    pub(super) op_log: OpLog,
     /// The number of grants since the cluster level (format version) reached 1, and the sequence number of each
     /// shard's last grant.
     grants: u64,
-    turns: HashMap<Id, u64>,
-}
-
-/// The outcome that a mutation must have.
-#[derive(Clone, Debug)]
-pub enum Expected {
-    /// The mutation is rejected for one of these reasons. Their order is unspecified.
-    Refused(Vec<Refusal>),
-    /// The mutation is a retry, and gets the original response from the given log entry.
-    Repeated(Answer, u64),
-    /// The mutation takes effect.
-    New,
-}
-
-impl From<Option<Refusal>> for Expected {
-    fn from(refused: Option<Refusal>) -> Self {
-        refused.map_or(Expected::New, |why| Expected::Refused(vec![why]))
-    }
-}
-
-impl From<Vec<Refusal>> for Expected {
-    fn from(refused: Vec<Refusal>) -> Self {
-        if refused.is_empty() { Expected::New } else { Expected::Refused(refused) }
-    }
+    pub(super) turns: HashMap<Id, u64>,
 }
 
 /// The reasons whose condition holds.
-fn expected<const N: usize>(reasons: [(bool, Refusal); N]) -> Vec<Refusal> {
+pub(super) fn reasons<const N: usize>(reasons: [(bool, Refusal); N]) -> Vec<Refusal> {
     reasons.into_iter().filter(|(expected, _)| *expected).map(|(_, reason)| reason).collect()
 }
 
 impl Run {
-    pub(super) fn created(index: u64, request: &Request) -> Self {
-        let mut run = Run {
-            status: Status::Open,
+    /// The empty run that a mutation creates if there is none.
+    pub(super) fn created_by(mutation: &Mutation) -> Option<Self> {
+        let (kind, metadata_bytes) = match mutation {
+            Mutation::CreateRun { metadata } => (Kind::Plain, metadata.len()),
+            Mutation::CreatePool { metadata, .. } => (Kind::Pool, metadata.len()),
+            Mutation::Lock { .. } => (Kind::Locks, 0),
+            _ => return None,
+        };
+        Some(Run {
+            kind,
+            status: if kind == Kind::Plain { Status::Open } else { Status::Active },
             shards: BTreeMap::new(),
             limit: None,
+            retention_ms: None,
+            reasons: HashMap::new(),
+            members: Vec::new(),
+            removing: BTreeSet::new(),
+            retained_since: 0,
+            released: HashMap::new(),
+            deleted_fence: 0,
+            deleted_shards: 0,
+            metadata_bytes,
             roots: 0,
             children: 0,
-            known: HashMap::new(),
-            rings: HashMap::new(),
+            op_log: OpLog::new(if kind == Kind::Pool { ITEM_ANSWERS } else { ANSWERS }),
             grants: 0,
             turns: HashMap::new(),
-        };
-        run.remember(request, &Answer::Run(run.view()), index);
-        run
+        })
+    }
+
+    /// Whether the service deletes the run without a request.
+    pub(super) fn is_due(&self, at: Moment) -> bool {
+        let is_past = |retention_ms: u64| self.retained_since.saturating_add(retention_ms) <= at.now;
+        (self.status.is_over() && self.retention_ms.is_some_and(is_past))
+            || (self.kind == Kind::Locks && self.shards.is_empty())
     }
 
     /// The run as responses report it.
-    pub(super) fn view(&self) -> RunView {
+    fn view(&self) -> RunView {
         let count = |status| self.shards.values().filter(|shard| shard.status == status).count() as u64;
         RunView { status: self.status, roots: self.roots, counts: Status::OF_SHARDS.map(count) }
     }
@@ -126,12 +136,7 @@ impl Run {
 
     /// Undoes the last operation, which was on this shard.
     pub(super) fn undo(&mut self, op_id: &str, name: Id, shard: Shard, children: u64) {
-        self.known.remove(op_id);
-        if let Some(ring) =
-            self.rings.get_mut(&name).filter(|ring| ring.answers.back().is_some_and(|(id, _)| **id == *op_id))
-        {
-            ring.bytes -= ring.answers.pop_back().map_or(0, |(_, bytes)| bytes);
-        }
+        self.op_log.undo(op_id, &name);
         let root = name.split('~').next().unwrap_or_default().to_owned();
         for child in children..self.children {
             self.shards.remove(&format!("{root}~{child}")[..]);
@@ -140,23 +145,17 @@ impl Run {
         self.shards.insert(name, shard);
     }
 
-    pub(super) fn knows(&self, op_id: &str) -> bool {
-        self.known.contains_key(op_id)
-    }
-
     /// Runs the checks in the order documented in `docs/reference.md`.
     pub(super) fn expected(&self, entry: &Entry<'_>, request: &Request) -> Expected {
         let named = request.mutation.shard().map(|name| self.shards.get(name));
         if let Some(None) = named {
             return Expected::Refused(vec!["shard-not-found"]);
         }
-        if let Some(first) = self.known.get(&request.op_id) {
-            let same = first.request == *request;
-            return if same {
-                Expected::Repeated(first.answer.clone(), first.index)
-            } else {
-                Expected::Refused(vec!["op-id-conflict"])
-            };
+        if let Some(retry) = self.op_log.expected(request) {
+            return retry;
+        }
+        if !self.kind.accepts(&request.mutation) {
+            return Expected::Refused(vec!["wrong-run-kind"]);
         }
         match (&request.mutation, named.flatten()) {
             (Mutation::Acquire { .. }, Some(shard)) => {
@@ -172,7 +171,8 @@ impl Run {
                 refused => refused.into(),
             },
             (mutation, _) => match self.refuses_on_run(mutation) {
-                None => self.refuses_roots(entry, mutation).into(),
+                None if self.kind == Kind::Plain => self.refuses_roots(entry, mutation).into(),
+                None => self.refuses_in_pool(entry, mutation).into(),
                 refused => refused.into(),
             },
         }
@@ -187,6 +187,7 @@ impl Run {
                 self.grant(entry, &shard, worker, *lease_ms)
             }
             Mutation::Unpark { shard } => {
+                self.reasons.remove(shard);
                 let shard = self.shards.get_mut(shard);
                 Answer::Unparked { fence: shard.map_or(0, Shard::unpark) }
             }
@@ -195,28 +196,17 @@ impl Run {
                 Answer::Done
             }
             Mutation::Write(held, write) => self.write(entry, held, write),
+            mutation @ (Mutation::CreatePool { .. }
+            | Mutation::AddItems { .. }
+            | Mutation::RemoveItems { .. }
+            | Mutation::JoinPool { .. }
+            | Mutation::LeavePool { .. }
+            | Mutation::Lock { .. }) => self.change_pool(entry, mutation),
             mutation => self.on_run(entry, mutation),
         };
-        self.remember(request, &answer, entry.index);
+        self.op_log.remember(request, &answer, entry.index);
+        self.expire(entry.at);
         answer
-    }
-
-    fn remember(&mut self, request: &Request, answer: &Answer, index: u64) {
-        let known = OpLogEntry { request: request.clone(), answer: answer.clone(), index };
-        self.known.insert(request.op_id.clone(), known);
-        let owner = match (&request.mutation, answer) {
-            (_, Answer::Granted(grant)) => Some(&grant.shard),
-            (mutation, _) => mutation.shard().filter(|_| mutation.can_be_forgotten()),
-        };
-        let Some(owner) = owner else { return };
-        let ring = self.rings.entry(owner.clone()).or_default();
-        ring.answers.push_back((request.op_id.clone(), weight(answer)));
-        ring.bytes += weight(answer);
-        while ring.answers.len() > ANSWERS || ring.bytes > ANSWER_BYTES {
-            let Some((oldest, bytes)) = ring.answers.pop_front() else { break };
-            ring.bytes -= bytes;
-            self.known.remove(&oldest);
-        }
     }
 
     /// Checks the shard that the claim was granted, if known, because that yields a more precise rejection reason.
@@ -230,7 +220,7 @@ impl Run {
         }
     }
 
-    fn claimed(&self, entry: &Entry<'_>) -> Option<Id> {
+    pub(super) fn claimed(&self, entry: &Entry<'_>) -> Option<Id> {
         let free = |(_, shard): &(&Id, &Shard)| shard.refuses_grant(entry.at).is_none();
         if entry.rotates_claims.is_some() {
             let turn = |(name, shard): &(&Id, &Shard)| (self.turns.get(*name).copied(), shard.range.start.clone());
@@ -240,11 +230,14 @@ impl Run {
         given.or_else(|| self.shards.iter().find(free)).map(|(name, _)| name.clone())
     }
 
-    fn grant(&mut self, entry: &Entry<'_>, name: &Id, worker: &Id, lease_ms: u64) -> Answer {
+    pub(super) fn grant(&mut self, entry: &Entry<'_>, name: &Id, worker: &Id, lease_ms: u64) -> Answer {
         let Some(shard) = self.shards.get_mut(name) else { return Answer::Done };
         if entry.rotates_claims == Some(true) {
             self.grants += 1;
             self.turns.insert(name.clone(), self.grants);
+        }
+        if self.kind == Kind::Pool {
+            self.reasons.remove(name);
         }
         shard.grant(entry.at, worker, lease_ms);
         Answer::Granted(Grant {
@@ -262,6 +255,12 @@ impl Run {
     fn write(&mut self, entry: &Entry<'_>, held: &LeaseId, write: &Write) -> Answer {
         let Some(shard) = self.shards.get_mut(&held.shard) else { return Answer::Done };
         let ranges = shard.write(entry.at, write);
+        if let Write::Park { reason } | Write::ReportItem { reason } = write {
+            self.reasons.insert(held.shard.clone(), reason.clone());
+        }
+        if self.kind == Kind::Locks && *write == Write::Release {
+            self.released.insert(held.shard.clone(), entry.at.now);
+        }
         if let (Write::Renew { .. }, Some(lease)) = (write, &shard.lease) {
             return Answer::Renewed { granted: entry.at.now, deadline: lease.deadline };
         }
@@ -306,10 +305,17 @@ impl Run {
                 };
                 self.shards.extend(shards.iter().map(made));
             }
-            Mutation::FailRun { .. } | Mutation::CancelRun { .. } => self.shards.values_mut().for_each(Shard::cancel),
+            Mutation::FailRun { .. } | Mutation::CancelRun { .. } => {
+                self.shards.values_mut().for_each(Shard::cancel);
+                self.members.clear();
+                self.removing.clear();
+            }
             Mutation::SetRunLimit { limit } => self.limit = *limit,
+            Mutation::SetRunRetention { retention_ms } => self.retention_ms = *retention_ms,
             _ => {}
         }
+        // The only mutations that leave a run ended are the one that ends it and a change of its retention.
+        self.retained_since = entry.at.now;
         self.status = self.status.after(mutation);
         Answer::Run(self.view())
     }
@@ -324,7 +330,7 @@ impl Run {
         let mut ranges: Vec<&Range> = there.chain(roots.iter().map(|root| &root.range)).collect();
         ranges.sort_by_key(|range| &range.start);
         let meet = |two: &[&Range]| two[0].end.is_empty() || two[1].start < two[0].end;
-        expected([(many, "limit-exceeded"), (twice, "shard-exists"), (ranges.windows(2).any(meet), "shard-overlap")])
+        reasons([(many, "limit-exceeded"), (twice, "shard-exists"), (ranges.windows(2).any(meet), "shard-overlap")])
     }
 }
 
@@ -332,7 +338,8 @@ impl Status {
     /// The reason why a run with this status rejects a mutation, regardless of its shards.
     pub(crate) fn refuses(self, mutation: &Mutation) -> Option<Refusal> {
         match mutation {
-            Mutation::CreateRun { .. } => Some("run-exists"),
+            Mutation::CreateRun { .. } | Mutation::CreatePool { .. } => Some("run-exists"),
+            Mutation::SetRunRetention { .. } => None,
             Mutation::DeleteRun => (!self.is_over()).then_some("run-not-ended"),
             _ if self.is_over() => Some("run-ended"),
             Mutation::Register { .. } | Mutation::StartRun => (self != Status::Open).then_some("run-not-open"),
@@ -353,29 +360,10 @@ impl Status {
     }
 }
 
-impl Mutation {
-    /// Whether the op log can evict this mutation's response. Completions, skips and splits are never evicted.
-    pub(crate) fn can_be_forgotten(&self) -> bool {
-        match self {
-            Mutation::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
-            Mutation::Skip { .. } => false,
-            Mutation::Claim { .. } => true,
-            mutation => mutation.shard().is_some(),
-        }
-    }
-}
-
 /// The reasons to reject a write even though its lease is valid.
 fn refuses_own(entry: &Entry<'_>, shard: &Shard, write: &Write) -> Vec<Refusal> {
     let more = write.cuts().len() as u64 + u64::from(matches!(write, Write::SplitReplace { .. }));
     let mut refused = shard.refuses_content(write);
     refused.extend((more > entry.room).then_some("limit-exceeded"));
     refused
-}
-
-/// The size of the range and cursor in a stored response.
-fn weight(answer: &Answer) -> usize {
-    let Answer::Granted(grant) = answer else { return 0 };
-    let cursor = grant.cursor.as_ref().map_or(0, |cursor| cursor.key.len() + cursor.token.len());
-    grant.range.start.len() + grant.range.end.len() + cursor
 }

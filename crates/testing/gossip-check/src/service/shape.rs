@@ -1,6 +1,6 @@
 //! Stateless request validation. The limits are documented in `docs/reference.md`.
 
-use super::request::{Cursor, Mutation, Refusal, Root, Write};
+use super::request::{Cursor, Item, Mutation, Refusal, Request, Root, Write};
 
 const KEY: usize = 4_096;
 const TOKEN: usize = 65_536;
@@ -13,14 +13,26 @@ const CUTS: usize = 255;
 /// Valid lease lengths in milliseconds, up to one day.
 const LEASE: std::ops::RangeInclusive<u64> = 100..=86_400_000;
 
+/// The maximum number of items in a request.
+const ITEMS: usize = 10_000;
+const MIN_RETENTION_MS: u64 = 1_000;
+/// The run whose shards are a tenant's locks.
+const LOCKS: &str = "@locks";
+
 const INVALID: Refusal = "invalid-argument";
 const TOO_LARGE: Refusal = "limit-exceeded";
 
-impl Mutation {
+impl Request {
     /// All reasons why the request is malformed. The service may report any of them. The syntax of names is not checked.
     pub fn malformed(&self) -> Vec<Refusal> {
         let mut faults = Faults::default();
-        match self {
+        let is_on_locks = *self.run == *LOCKS;
+        faults.bad(match self.mutation {
+            Mutation::Lock { .. } => !is_on_locks,
+            Mutation::Write(_, Write::Renew { .. } | Write::Release) => false,
+            _ => is_on_locks,
+        });
+        match &self.mutation {
             Mutation::CreateRun { metadata } => faults.size(metadata.len(), METADATA),
             Mutation::Register { shards, .. } => {
                 faults.bad(shards.is_empty());
@@ -29,11 +41,12 @@ impl Mutation {
             }
             Mutation::FailRun { reason }
             | Mutation::CancelRun { reason }
-            | Mutation::Write(_, Write::Park { reason }) => {
+            | Mutation::Write(_, Write::Park { reason } | Write::ReportItem { reason }) => {
                 faults.size(reason.len(), REASON);
             }
             Mutation::Acquire { lease_ms, .. }
             | Mutation::Claim { lease_ms, .. }
+            | Mutation::JoinPool { lease_ms, .. }
             | Mutation::Write(_, Write::Renew { lease_ms }) => {
                 faults.bad(!LEASE.contains(lease_ms));
             }
@@ -44,6 +57,22 @@ impl Mutation {
                 cuts.iter().for_each(|cut| faults.key(cut));
             }
             Mutation::Write(_, Write::SplitResidual { at }) => faults.key(at),
+            Mutation::SetRunRetention { retention_ms } => {
+                faults.bad(retention_ms.is_some_and(|ms| ms < MIN_RETENTION_MS))
+            }
+            Mutation::CreatePool { metadata, items } => {
+                faults.size(metadata.len(), METADATA);
+                faults.items(items);
+            }
+            Mutation::AddItems { items } | Mutation::RemoveItems { items } => {
+                faults.bad(items.is_empty());
+                faults.items(items);
+            }
+            Mutation::Lock { name, lease_ms, .. } => {
+                faults.items(std::slice::from_ref(name));
+                faults.bad(!LEASE.contains(lease_ms));
+            }
+            Mutation::SetQuotas(_) | Mutation::Tick { .. } | Mutation::LeavePool { .. } => {}
             Mutation::StartRun | Mutation::CompleteRun | Mutation::DeleteRun | Mutation::Unpark { .. } => {}
             Mutation::SetRunLimit { .. } | Mutation::Skip { .. } => {}
             Mutation::Write(_, Write::Release | Write::Complete(None)) => {}
@@ -72,6 +101,14 @@ impl Faults {
     fn cursor(&mut self, Cursor { key, token }: &Cursor) {
         self.key(key);
         self.size(token.len(), TOKEN);
+    }
+
+    fn items(&mut self, items: &[Item]) {
+        self.size(items.len(), ITEMS);
+        for item in items {
+            self.bad(item.bytes.is_empty());
+            self.size(item.bytes.len(), METADATA);
+        }
     }
 
     fn root(&mut self, Root { shard, range, metadata }: &Root) {

@@ -102,27 +102,33 @@ impl Shard {
 
     /// Applies a write, and returns the ranges of the shards that it creates.
     pub(crate) fn write(&mut self, at: Moment, write: &Write) -> Vec<Range> {
+        let children = self.children(write);
         if let Some(cursor) = write.cursor() {
             self.cursor = Some(cursor.clone());
         }
         match write {
             Write::Renew { lease_ms } => self.renew(at, *lease_ms),
-            Write::Checkpoint(_) => {}
+            Write::Checkpoint(_) | Write::ReportItem { .. } => {}
             Write::Release => self.lease = None,
             Write::Complete(_) => self.leave(Status::Done),
             Write::Park { .. } => self.leave(Status::Parked),
+            Write::SplitReplace { .. } => self.leave(Status::Split),
+            Write::SplitResidual { at } => self.range.end = at.clone(),
+        }
+        children
+    }
+
+    /// The ranges of the shards that a write creates.
+    pub(super) fn children(&self, write: &Write) -> Vec<Range> {
+        match write {
             Write::SplitReplace { cuts } => {
-                self.leave(Status::Split);
                 let starts = [&self.range.start].into_iter().chain(cuts).cloned();
                 let ends = cuts.iter().chain([&self.range.end]).cloned();
-                return starts.zip(ends).map(|(start, end)| Range { start, end }).collect();
+                starts.zip(ends).map(|(start, end)| Range { start, end }).collect()
             }
-            Write::SplitResidual { at } => {
-                let end = std::mem::replace(&mut self.range.end, at.clone());
-                return vec![Range { start: at.clone(), end }];
-            }
+            Write::SplitResidual { at } => vec![Range { start: at.clone(), end: self.range.end.clone() }],
+            _ => Vec::new(),
         }
-        Vec::new()
     }
 
     pub(crate) fn grant(&mut self, at: Moment, worker: &Id, lease_ms: u64) {

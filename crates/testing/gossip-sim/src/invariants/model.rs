@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::Value;
-use gossip_check::service::{self, Expected, Id, Logged, Mismatch, Moment, Quotas, Response, Service};
+use gossip_check::service::{self, Expected, Id, Logged, Moment, Quotas, Response, Service};
 use gossip_core::consensus::StateMachine;
-use gossip_core::coordination::answer::ShardView;
-use gossip_core::coordination::limits::{MAX_PAGE, OP_LOG_PER_SHARD};
-use gossip_core::coordination::{
-    Answer, Command, Op, OpId, Query, Rejection, RunId, Stamp, State, TenantId, TenantQuery, View,
-};
+use gossip_core::coordination::limits::OP_LOG_PER_SHARD;
+use gossip_core::coordination::{Answer, Command, Op, OpId, Query, Rejection, RunId, Stamp, State, TenantQuery, View};
 
+use super::records::{agree, broken, compare, compare_load, compare_quotas, compare_totals, moment};
 use super::{Checked, Rule, Violation, ensure};
 use crate::convert;
 
@@ -34,27 +32,23 @@ pub struct Model {
     asked_again: (u64, u64),
 }
 
-fn rule(id: &str) -> Rule {
-    match id {
-        "S1" => Rule::S1,
-        "S2" => Rule::S2,
-        "S3" => Rule::S3,
-        "S4" => Rule::S4,
-        "S5" => Rule::S5,
-        "S7" => Rule::S7,
-        _ => Rule::State,
-    }
-}
-
-fn broken(Mismatch { id, what }: Mismatch, about: impl std::fmt::Debug) -> Violation {
-    Violation::new(rule(id), format!("{about:?}: {what}"))
-}
-
 /// Whether the op log can evict this operation's response.
 fn is_forgettable(op: &Op) -> bool {
     let stays =
         matches!(op, Op::Complete { .. } | Op::Skip { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
     !stays && (op.shard().is_some() || matches!(op, Op::Claim { .. }))
+}
+
+/// The cluster level from which every node can decode this command.
+fn required_level(command: &Command) -> u32 {
+    match command.op {
+        _ if command.run.as_str() == "@locks" => 3,
+        Op::SetRunRetention { .. } | Op::SetQuotas(_) | Op::Tick { .. } | Op::Lock { .. } => 3,
+        Op::CreatePool { .. } | Op::AddItems { .. } | Op::RemoveItems { .. } => 3,
+        Op::JoinPool { .. } | Op::LeavePool { .. } | Op::ReportItem { .. } => 3,
+        Op::SetRunLimit { .. } | Op::Skip { .. } => 2,
+        _ => 0,
+    }
 }
 
 impl Model {
@@ -86,6 +80,11 @@ impl Model {
         self.asked_again
     }
 
+    /// The size of all runs.
+    pub fn bytes(&self) -> u64 {
+        self.service.bytes()
+    }
+
     /// The leases that are live now.
     pub fn live_leases(&self) -> Vec<LeaseId> {
         let live = self.service.shards().filter(|(_, shard)| shard.live(self.moment()).is_some());
@@ -102,15 +101,15 @@ impl Model {
         })
     }
 
-    /// Whether this acquire or claim would take effect as the next entry, at the lease clock `now`.
+    /// Whether this request for a lease would take effect as the next entry, at the lease clock `now`.
     pub fn would_grant(&self, request: &service::Request, now: u64) -> bool {
-        let at = Moment { now, latest: now, assume_live: false };
-        let logged = Logged { index: 0, at, request, claimed: None, rotates_claims: Some(self.level >= 1) };
+        let logged =
+            Logged { index: 0, at: moment(now), request, claimed: None, rotates_claims: Some(self.level >= 1) };
         matches!(self.service.expected(&logged), Expected::New)
     }
 
     fn moment(&self) -> Moment {
-        Moment { now: self.now.0, latest: self.now.0, assume_live: false }
+        moment(self.now.0)
     }
 
     /// Checks and applies the next log entry. `effect` is the entry in which the mutation took effect.
@@ -122,8 +121,8 @@ impl Model {
             format!("the lease clock went from {:?} to {stamp:?}", self.now)
         })?;
         self.now = stamp;
-        let needs_level_2 = matches!(command.op, Op::SetRunLimit { .. } | Op::Skip { .. });
-        ensure(self.level >= 2 || !needs_level_2, Rule::State, || {
+        self.service.expire(self.moment());
+        ensure(self.level >= required_level(command), Rule::State, || {
             format!("{command:?} is in the log at cluster level {}, where older nodes cannot decode it", self.level)
         })?;
         self.note(index, command, answer, effect);
@@ -192,10 +191,13 @@ impl Model {
             return self.service.run(tenant, run).map_or(Ok(()), |of| compare(tenant, run, of, state));
         };
         let query = Query::Shard { run: command.run.clone(), shard: name.clone() };
-        let shard = self.service.run(tenant, run).and_then(|run| run.shards.get(name.as_str()));
-        match (state.read(&TenantQuery { tenant: command.tenant.clone(), query }), shard) {
-            (Ok(View::Shard(view)), Some(shard)) => agree(shard, &view),
-            (view, shard) => Err(Violation::new(Rule::State, format!("{name} is {view:?}, but should be {shard:?}"))),
+        let run = self.service.run(tenant, run);
+        let shard = run.and_then(|run| run.shards.get(name.as_str()));
+        match (state.read(&TenantQuery { tenant: command.tenant.clone(), query }), run) {
+            (Ok(View::Shard(view)), Some(run)) => agree(run, &view),
+            // Releasing an item that is being removed deletes it.
+            (Err(Rejection::ShardNotFound), _) if shard.is_none() => Ok(()),
+            (view, _) => Err(Violation::new(Rule::State, format!("{name} is {view:?}, but should be {shard:?}"))),
         }
     }
 
@@ -204,64 +206,10 @@ impl Model {
     /// # Errors
     /// The first difference.
     pub fn compare_all(&self, state: &State) -> Checked {
-        self.service.runs().try_for_each(|([tenant, run], of)| compare(tenant, run, of, state))
+        self.service.runs().try_for_each(|([tenant, run], of)| compare(tenant, run, of, state))?;
+        compare_totals(&self.service, state)?;
+        compare_quotas(&self.service, state)
     }
-}
-
-fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Checked {
-    let named = |what: &str| Violation::new(Rule::State, format!("run {name}: {what}"));
-    let tenant = TenantId::parse("tenant", tenant).map_err(|e| named(&e.to_string()))?;
-    let run_id = RunId::parse("run", name).map_err(|e| named(&e.to_string()))?;
-    let query = |after| TenantQuery {
-        tenant: tenant.clone(),
-        query: Query::Shards { run: run_id.clone(), after, status: None, omit_metadata: false, limit: MAX_PAGE },
-    };
-    let mut after = None;
-    let mut seen = 0;
-    loop {
-        let Ok(View::Shards { shards, more }) = state.read(&query(after)) else {
-            return Err(named("its shards cannot be listed"));
-        };
-        for view in &shards {
-            let known = run.shards.get(view.shard.as_str());
-            agree(known.ok_or_else(|| named(&format!("{view:?} was never created")))?, view)?;
-        }
-        seen += shards.len();
-        after = shards.last().map(|last| last.shard.clone());
-        if !more {
-            break;
-        }
-    }
-    ensure(seen == run.shards.len(), Rule::S4, || {
-        format!("{name} has {seen} shards, but {} were created", run.shards.len())
-    })?;
-    compare_load(tenant, run_id, run, state)
-}
-
-/// Compares a run's limit, live leases and skipped shards. Histories do not record them.
-fn compare_load(tenant: TenantId, name: RunId, run: &service::Run, state: &State) -> Checked {
-    // The history checker verifies that an existing run can be read.
-    let Ok(View::Run(summary)) = state.read(&TenantQuery { tenant, query: Query::Run { run: name } }) else {
-        return Ok(());
-    };
-    let now = state.clock().0;
-    let leased = run.leased(Moment { now, latest: now, assume_live: false });
-    let skipped = run.shards.values().filter(|shard| shard.skipped).count() as u64;
-    let expected = (run.limit, Some(leased), skipped);
-    let actual = (summary.limit.map(u64::from), summary.leased, summary.counts.skipped);
-    ensure(actual == expected, Rule::State, || {
-        format!("the limit, live leases and skipped shards of {} are {actual:?}, but must be {expected:?}", summary.run)
-    })
-}
-
-fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
-    let seen = convert::shard(view);
-    if *expected == seen {
-        return Ok(());
-    }
-    let name = view.shard.as_str();
-    service::same(&service::record(name, expected), &service::record(name, &seen)).map_err(|why| broken(why, name))?;
-    Err(Violation::new(Rule::State, format!("{name} should be {expected:?}, but is {seen:?}")))
 }
 
 /// Checks the validation of a request before it enters the log.
@@ -269,7 +217,7 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
 /// # Errors
 /// Validation accepted a malformed request, rejected a valid one, or returned the wrong reason.
 pub fn check_validation(command: &Command, refused: Option<&Rejection>) -> Checked {
-    let expected = convert::request(command).mutation.malformed();
+    let expected = convert::request(command).malformed();
     let right = refused.map_or(expected.is_empty(), |why| expected.contains(&&*convert::in_history(why.reason())));
     ensure(right, Rule::State, || {
         format!("validation of {command:?} returned {refused:?}, but the model expects {expected:?}")

@@ -11,6 +11,7 @@ use gossip_core::coordination::{
 use gossip_core::mutants::Planted;
 
 use super::node::{ALLOWED, empty_state};
+use super::workers::lock_name;
 use super::{World, address};
 use crate::invariants::{Checked, CheckedStateMachine, Ledger, Rule, Violation, ensure};
 use crate::reach::Event as Rare;
@@ -77,7 +78,10 @@ impl Successor {
 
     /// Grants the shard to the same worker again. The new fence must be higher, and the old lease must be rejected.
     fn check_supersedes(&mut self, tenant: &TenantId, run: &RunId, old: &LeaseRef) -> Checked {
-        let acquire = || Op::Acquire { shard: old.shard.clone(), worker: old.worker.clone(), lease_ms: 1_000 };
+        let acquire = || match lock_name(&old.shard).filter(|_| run.is_locks()) {
+            Some(name) => Op::Lock { name, worker: old.worker.clone(), lease_ms: 1_000, waited_ms: 0 },
+            None => Op::Acquire { shard: old.shard.clone(), worker: old.worker.clone(), lease_ms: 1_000 },
+        };
         let mut answer = self.apply(tenant, run, acquire());
         if answer == Err(Rejection::RunNotFound) && !old.shard.as_str().contains('~') {
             // The shard is newer than the backup, so create it again.

@@ -29,7 +29,7 @@ pub(super) struct Waits {
     rng: Rng,
 }
 
-/// An acquire or claim with a wait, from its arrival at a node to the response.
+/// An acquire, claim or lock request with a wait, from its arrival at a node to the response.
 #[derive(Debug)]
 struct Wait {
     place: usize,
@@ -52,7 +52,8 @@ impl World {
     /// Records a request's arrival. A paused node starts the wait at an unknown later time, so its requests are skipped.
     pub(super) fn begin_wait(&mut self, place: usize, token: Token, command: &Command, wait: Nanos) {
         let (now, machine) = (self.queue.now(), &self.machines[place]);
-        if wait > 0 && matches!(command.op, Op::Acquire { .. } | Op::Claim { .. }) && machine.is_up() && !self.blind {
+        let may_queue = matches!(command.op, Op::Acquire { .. } | Op::Claim { .. } | Op::Lock { .. });
+        if wait > 0 && may_queue && machine.is_up() && !self.blind {
             let until = machine.clock.read(now) + Duration::from_nanos(wait);
             let request = convert::request(command);
             self.waits.open.insert(token, Wait { place, request, until, blocked_at: now, early_at: now });

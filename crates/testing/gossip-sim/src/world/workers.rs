@@ -8,6 +8,7 @@ mod contention;
 mod eviction;
 mod learn;
 mod limits;
+mod pools;
 mod reads;
 mod recorded;
 mod scan;
@@ -38,6 +39,7 @@ use crate::rng::{Rng, Subject};
 pub(super) use contention::contended_run_setup;
 use eviction::Eviction;
 pub(super) use learn::Directory;
+pub(super) use pools::lock_name;
 pub(super) use recorded::is_recorded_run;
 use recorded::{is_recorded, recorded};
 use scan::Scanner;
@@ -71,6 +73,8 @@ pub(super) struct Worker {
     held: Vec<Lease>,
     /// The leases that the worker has released, lost or let expire.
     past: VecDeque<Lease>,
+    /// Recent grants of items and locks.
+    pool_leases: Vec<(RunId, LeaseRef)>,
     /// Recent commands, each with the time and the operation count when it was first sent.
     sent: VecDeque<Sent>,
     /// Commands to send before any random ones.
@@ -173,6 +177,7 @@ impl Worker {
             steps: if place == options.workers { 0 } else { options.steps.saturating_add(extra) },
             held: Vec::new(),
             past: VecDeque::new(),
+            pool_leases: Vec::new(),
             sent: VecDeque::new(),
             intents: script::creation(options, place, &mut rng),
             guess: rng.index(options.nodes),

@@ -118,10 +118,10 @@ impl Change<'_> {
         }
         if let Answer::Run(summary) = answer {
             expected.status = summary.status;
-            assert_eq!(*summary, RunSummary { leased: None, ..expected.clone() });
+            assert_eq!(*summary, RunSummary { leased: None, bytes: None, ..expected.clone() });
         }
-        // The model checks this count.
-        expected.leased = self.after.summary.leased;
+        // The model checks these.
+        (expected.leased, expected.bytes) = (self.after.summary.leased, self.after.summary.bytes);
         assert_eq!(self.after.summary, expected);
     }
 

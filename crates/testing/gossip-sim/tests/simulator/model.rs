@@ -34,6 +34,10 @@ fn keys(all: &[&str]) -> Vec<Box<[u8]>> {
     all.iter().map(|key| key.as_bytes().into()).collect()
 }
 
+fn items(all: &[&str]) -> Vec<Item> {
+    all.iter().map(|item| Item(item.as_bytes().into())).collect()
+}
+
 fn acquire(name: &str, holder: &str) -> Op {
     Op::Acquire { shard: shard(name), worker: worker(holder), lease_ms: LEASE }
 }
@@ -62,6 +66,7 @@ fn reason() -> String {
 fn scenario() -> Vec<(&'static str, u128, Op, &'static str)> {
     let create = || Op::CreateRun { metadata: vec![3] };
     let claim = || Op::Claim { worker: worker("w2"), lease_ms: LEASE };
+    let lock = || Op::Lock { name: Item(vec![0]), worker: worker("w1"), lease_ms: LEASE, waited_ms: 0 };
     let wide = (0..6).map(|n| spec(&format!("n{n}"), &format!("{n}"), &format!("{n}a"))).collect::<Vec<_>>();
     vec![
         ("r", 1, Op::StartRun, "RUN_NOT_FOUND"),
@@ -132,6 +137,25 @@ fn scenario() -> Vec<(&'static str, u128, Op, &'static str)> {
         ("r", 37, Op::CancelRun { reason: reason() }, ""),
         ("r", 3, Op::DeleteRun, "OP_ID_CONFLICT"),
         ("r", 38, Op::DeleteRun, ""),
+        ("p", 50, Op::CreatePool { metadata: vec![3], items: items(&["a", "a"]) }, "SHARD_EXISTS"),
+        ("p", 50, Op::CreatePool { metadata: vec![3], items: items(&["a"]) }, ""),
+        ("p", 51, Op::CompleteRun, "WRONG_RUN_KIND"),
+        ("p", 51, Op::AddItems { items: Vec::new() }, "INVALID_ARGUMENT"),
+        ("p", 51, Op::RemoveItems { items: items(&["a", "b"]) }, "SHARD_NOT_FOUND"),
+        // The tenant's deleted runs reached fence 3.
+        ("p", 51, acquire("a", "w1"), ""),
+        ("p", 52, Op::RemoveItems { items: items(&["a"]) }, ""),
+        ("p", 52, Op::AddItems { items: items(&["a"]) }, "OP_ID_CONFLICT"),
+        ("p", 53, Op::ReportItem { lease: lease("a", "w1", 4), reason: reason() }, ""),
+        ("p", 54, Op::Release { lease: lease("a", "w1", 4) }, ""),
+        ("p", 54, Op::Release { lease: lease("a", "w1", 4) }, "SHARD_NOT_FOUND"),
+        ("p", 55, Op::SetRunRetention { retention_ms: Some(999) }, "INVALID_ARGUMENT"),
+        ("p", 55, lock(), "INVALID_ARGUMENT"),
+        (RunId::LOCKS, 55, lock(), ""),
+        (RunId::LOCKS, 56, lock(), "LEASE_HELD"),
+        (RunId::LOCKS, 56, claim(), "INVALID_ARGUMENT"),
+        ("p", 56, Op::SetQuotas(QuotaChange { bytes: Some(10_000), ..QuotaChange::default() }), ""),
+        ("p", 57, Op::AddItems { items: items(&["a"]) }, "LIMIT_EXCEEDED"),
     ]
 }
 
@@ -165,6 +189,7 @@ pub(crate) fn refusals() -> Vec<Rejection> {
         Rejection::CursorRegression,
         Rejection::CursorOutOfRange,
         Rejection::SplitPointInvalid { field: named("at"), problem: named("is invalid") },
+        Rejection::WrongRunKind { is_pool: true },
     ]
 }
 
@@ -258,7 +283,18 @@ fn the_model_checks_request_validation_on_both_sides_of_each_limit() {
         };
         register((0..count).map(one).collect(), false)
     };
+    let add = |count, bytes| Op::AddItems { items: vec![Item(vec![0; bytes]); count] };
+    let retention = |ms| Op::SetRunRetention { retention_ms: Some(ms) };
+    let member = |lease_ms| Op::JoinPool { worker: worker("w1"), lease_ms, capacity: None };
+    let report = |bytes| Op::ReportItem { lease: lease("a", "w1", 1), reason: "x".repeat(bytes) };
     let pairs = [
+        (add(1, 1), add(0, 1)),
+        (add(1, 1), add(1, 0)),
+        (add(1, 16_384), add(1, 16_385)),
+        (add(10_000, 1), add(10_001, 1)),
+        (retention(1_000), retention(999)),
+        (member(100), member(99)),
+        (report(1_024), report(1_025)),
         (token(65_536), token(65_537)),
         (cuts(255), cuts(256)),
         (metadata(16_384), metadata(16_385)),

@@ -378,8 +378,9 @@ fn the_generator_covers_every_operation_and_every_rejection() {
     for op in leased.into_iter().chain(others).chain(["acquire", "claim", "unpark", "skip", "set-run-limit"]) {
         assert!(times(op, "OK") >= 20, "{op} hardly ever succeeded: {outcomes:#?}");
     }
-    // The generator produces no malformed commands.
-    for reason in refusals().iter().map(Rejection::reason).filter(|reason| *reason != "INVALID_ARGUMENT") {
+    // The generator produces no malformed commands, and no pools.
+    let absent = ["INVALID_ARGUMENT", "WRONG_RUN_KIND"];
+    for reason in refusals().iter().map(Rejection::reason).filter(|reason| !absent.contains(reason)) {
         assert!(outcomes.keys().any(|(_, r)| *r == reason), "{reason} never occurred: {outcomes:#?}");
     }
 }

@@ -30,7 +30,9 @@ impl World {
             return self.scan(place);
         }
         worker.drop_expired(now);
-        if let Some(draft) = self.eviction(place).or_else(|| self.operator_request(place)) {
+        if let Some(draft) =
+            self.eviction(place).or_else(|| self.operator_request(place)).or_else(|| self.pool_request(place))
+        {
             return Some(draft);
         }
         if let Some(node) = self.about_to_resume()

@@ -8,6 +8,7 @@ use gossip_core::mutants::Mutant;
 use gossip_core::time::Time;
 
 use super::contention::is_contended;
+use super::pools::is_pool_tenant;
 use super::{Failure, Lease, Sent, Worker, is_recorded_run, lease_of};
 use crate::faults::options::Options;
 use crate::reach::Event as Rare;
@@ -128,6 +129,10 @@ impl World {
             // Other workers must not discover a scan's shards, which only scanners use.
             return 0;
         }
+        if is_pool_tenant(&command.tenant) {
+            self.workers[place].learn_in_pool_tenant(command, answer);
+            return 0;
+        }
         let now = self.queue.now();
         let operations = self.operations;
         let from_answer = self.planted.is(Mutant::HolderCountsFromAnswer);
@@ -176,7 +181,7 @@ impl World {
             }
             Answer::Run(_) => self.run_changed(command),
             Answer::RunDeleted => self.run_deleted(&command.run),
-            Answer::Released | Answer::Completed => {}
+            Answer::Released | Answer::Completed | Answer::Done => {}
         }
         if ends_lease(&command.op)
             && let Some(token) = command.op.lease()

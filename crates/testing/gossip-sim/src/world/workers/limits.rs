@@ -61,11 +61,14 @@ impl World {
         (failure.reason == "LEASE_HELD" || failure.elsewhere) && self.uses_limits() && is_possible
     }
 
-    /// Records coverage of limits and skips.
+    /// Records coverage of limits, skips and byte quotas.
     pub(super) fn note_limit_events(&mut self, reply: &Reply) {
         match reply {
             Reply::Applied(Err(Rejection::RunAtLimit { .. }), _) => self.reach.event(Event::LimitReached),
             Reply::Applied(Ok(Answer::Skipped), _) => self.reach.event(Event::Skipped),
+            Reply::Applied(Err(Rejection::LimitExceeded { field, .. }), _) if field == "quota.bytes_per_tenant" => {
+                self.reach.event(Event::ByteQuotaReached);
+            }
             _ => {}
         }
     }

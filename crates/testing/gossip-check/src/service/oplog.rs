@@ -1,0 +1,146 @@
+//! The model of a run's op log: the responses that it remembers for retries, and when it evicts them.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::request::{Answer, Cursor, Expected, Id, Mutation, Request, Write};
+
+/// Limits of a shard's op log: the number of responses, and their bytes of ranges and cursors.
+pub(crate) const ANSWERS: usize = 64;
+pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
+/// The number of responses that an item remembers.
+pub(super) const ITEM_ANSWERS: usize = 8;
+/// The number of op ids that are retained of a tenant's deletions, of a pool's additions and removals, and of quota changes.
+const RECENT_CHANGES: usize = 1_024;
+
+/// The latest requests of one kind, oldest first, each with the entry in which it took effect.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RecentChanges(VecDeque<(Request, u64)>);
+
+impl RecentChanges {
+    /// The outcome of a request whose op id is remembered. All of these requests have the same response.
+    pub(super) fn expected(&self, request: &Request, answer: &Answer) -> Option<Expected> {
+        let (first, index) = self.0.iter().find(|(first, _)| first.op_id == request.op_id)?;
+        Some(retry(first == request, answer, *index))
+    }
+
+    pub(super) fn remember(&mut self, request: &Request, index: u64) {
+        self.0.push_back((request.clone(), index));
+        if self.0.len() > RECENT_CHANGES {
+            self.0.pop_front();
+        }
+    }
+}
+
+/// The outcome of a request whose op id was used at entry `index`, by the same request or by another.
+fn retry(is_same: bool, answer: &Answer, index: u64) -> Expected {
+    if is_same { Expected::Repeated(answer.clone(), index) } else { Expected::Refused(vec!["op-id-conflict"]) }
+}
+
+#[derive(Clone, Debug)]
+struct OpLogEntry {
+    request: Request,
+    answer: Answer,
+    index: u64,
+}
+
+/// A shard's evictable responses, oldest first, each with its size.
+#[derive(Clone, Debug, Default)]
+struct EvictableResponses {
+    answers: VecDeque<(Id, usize)>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct OpLog {
+    known: HashMap<Id, OpLogEntry>,
+    rings: HashMap<Id, EvictableResponses>,
+    item_changes: RecentChanges,
+    per_shard: usize,
+}
+
+impl OpLog {
+    pub(super) fn new(per_shard: usize) -> Self {
+        OpLog { known: HashMap::new(), rings: HashMap::new(), item_changes: RecentChanges::default(), per_shard }
+    }
+
+    /// The outcome of a request whose op id is remembered.
+    pub(super) fn expected(&self, request: &Request) -> Option<Expected> {
+        match (self.known.get(&request.op_id), &request.mutation) {
+            (Some(first), _) => Some(retry(first.request == *request, &first.answer, first.index)),
+            (None, Mutation::AddItems { .. } | Mutation::RemoveItems { .. }) => {
+                self.item_changes.expected(request, &Answer::Done)
+            }
+            (None, _) => None,
+        }
+    }
+
+    pub(super) fn remember(&mut self, request: &Request, answer: &Answer, index: u64) {
+        match request.mutation {
+            Mutation::JoinPool { .. } | Mutation::LeavePool { .. } => return,
+            Mutation::AddItems { .. } | Mutation::RemoveItems { .. } => {
+                return self.item_changes.remember(request, index);
+            }
+            _ => {}
+        }
+        let known = OpLogEntry { request: request.clone(), answer: answer.clone(), index };
+        self.known.insert(request.op_id.clone(), known);
+        let owner = match (&request.mutation, answer) {
+            (_, Answer::Granted(grant)) => Some(&grant.shard),
+            (mutation, _) => mutation.shard().filter(|_| mutation.can_be_forgotten()),
+        };
+        let Some(owner) = owner else { return };
+        let ring = self.rings.entry(owner.clone()).or_default();
+        ring.answers.push_back((request.op_id.clone(), weight(answer)));
+        ring.bytes += weight(answer);
+        while ring.answers.len() > self.per_shard || ring.bytes > ANSWER_BYTES {
+            let Some((oldest, bytes)) = ring.answers.pop_front() else { break };
+            ring.bytes -= bytes;
+            self.known.remove(&oldest);
+        }
+    }
+
+    /// Forgets the last operation, which was on this shard.
+    pub(super) fn undo(&mut self, op_id: &str, shard: &str) {
+        self.known.remove(op_id);
+        if let Some(ring) =
+            self.rings.get_mut(shard).filter(|ring| ring.answers.back().is_some_and(|(id, _)| **id == *op_id))
+        {
+            ring.bytes -= ring.answers.pop_back().map_or(0, |(_, bytes)| bytes);
+        }
+    }
+
+    /// Forgets the responses of a deleted shard.
+    pub(super) fn forget(&mut self, shard: &str) {
+        for (op_id, _) in self.rings.remove(shard).unwrap_or_default().answers {
+            self.known.remove(&op_id);
+        }
+    }
+
+    /// The number of remembered responses, and their bytes of ranges and cursors.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.known.len(), self.rings.values().map(|ring| ring.bytes).sum())
+    }
+
+    /// How many more responses a shard can remember. `None` if it was never granted.
+    pub(super) fn room(&self, shard: &str) -> Option<usize> {
+        self.rings.get(shard).map(|ring| self.per_shard - ring.answers.len())
+    }
+}
+
+impl Mutation {
+    /// Whether the op log can evict this mutation's response. Completions, skips and splits are never evicted.
+    pub(crate) fn can_be_forgotten(&self) -> bool {
+        match self {
+            Mutation::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
+            Mutation::Skip { .. } => false,
+            Mutation::Claim { .. } => true,
+            mutation => mutation.shard().is_some(),
+        }
+    }
+}
+
+/// The size of the range and cursor in a stored response.
+fn weight(answer: &Answer) -> usize {
+    let Answer::Granted(grant) = answer else { return 0 };
+    grant.range.bytes() + grant.cursor.as_ref().map_or(0, Cursor::bytes)
+}
