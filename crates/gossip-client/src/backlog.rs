@@ -2,12 +2,16 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
 use crate::guard::LeaseGuard;
+
+/// The delay after a refused split. Each attempt is a write, and a full quota rarely changes.
+const REFUSED_DELAY: Duration = Duration::from_secs(2);
 
 /// Numbered items that a holder has not started yet. Take batches from the front with [`Backlog::take`], while
 /// [`Backlog::share`] gives the back half to idle workers. [`Shard::for_each`](crate::Shard::for_each) does both for a list of keys.
@@ -62,14 +66,16 @@ impl Backlog {
     /// Splits off half of the backlog whenever the run has no free shard. `key` returns the first key of an item. Race
     /// this against your work in `tokio::select!`. The future resolves only if the lease is lost during a split.
     pub async fn share(&self, guard: &LeaseGuard, key: impl Fn(u64) -> Vec<u8>) -> Error {
+        let mut next_split = Instant::now();
         loop {
             let demand = guard.demand().await;
             self.over_limit.store(demand.release, Ordering::Relaxed);
-            if demand.split {
+            if demand.split && Instant::now() >= next_split {
                 match self.split(guard, &key).await {
                     // A waiting worker has probably claimed the new shard already, so check again at once.
-                    Ok(true) => continue,
-                    Ok(false) => {}
+                    Ok(Some(true)) => continue,
+                    Ok(Some(false)) => next_split = Instant::now() + REFUSED_DELAY,
+                    Ok(None) => {}
                     Err(error) => return error,
                 }
             }
@@ -77,16 +83,17 @@ impl Backlog {
         }
     }
 
-    async fn split(&self, guard: &LeaseGuard, key: impl Fn(u64) -> Vec<u8>) -> Result<bool, Error> {
+    /// Returns whether the service accepted the split, or `None` if there is nothing to split off.
+    async fn split(&self, guard: &LeaseGuard, key: impl Fn(u64) -> Vec<u8>) -> Result<Option<bool>, Error> {
         let mut unstarted = self.unstarted.lock().await;
-        let Some(cut) = self.split_point(&unstarted.items) else { return Ok(false) };
+        let Some(cut) = self.split_point(&unstarted.items) else { return Ok(None) };
         unstarted.undecided = Some(cut);
         let is_split = guard.split_off(key(cut)).await?;
         unstarted.undecided = None;
         if is_split {
             unstarted.items.end = cut;
         }
-        Ok(is_split)
+        Ok(Some(is_split))
     }
 
     /// The holder is busy with a batch, so the idle worker gets the larger half. The holder always keeps its first batch.

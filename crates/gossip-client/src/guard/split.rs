@@ -88,7 +88,7 @@ impl LeaseGuard {
                 return Err(error);
             }
             if !error.is_passing() {
-                return if definite { Ok(false) } else { Err(error) };
+                return if definite { Ok(false) } else { Err(Error { definite, ..error }) };
             }
             // The loop ends when the lease expires, if not earlier.
             sleep(RETRY_DELAY).await;
