@@ -1,6 +1,9 @@
 //! The command line of `gossipctl`.
 
 mod job;
+mod lock;
+mod quota;
+mod run;
 #[cfg(test)]
 mod tests;
 
@@ -11,9 +14,13 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossip_client::{Consistency, ShardStatus};
 use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 
-use super::parse::{self, Key, Limit, ShardArg};
+use super::parse::{self, Key, Limit, Retention, ShardArg};
 use job::WORK_HELP;
 pub use job::{JobInput, Selection, Work};
+use lock::LOCK_HELP;
+pub use lock::Lock;
+pub use quota::{QuotaCommand, SetQuota};
+pub use run::{Create, PoolItems};
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 const AFTER_HELP: &str = "\
@@ -28,6 +35,9 @@ Exit codes:
   4    `check` found the machines too slow
   5    `wait`, `work`: the run failed or was cancelled, or failed items remain
   6    `work`: too many items in a row failed on this machine
+  251  `lock`: the cluster refused the request or did not respond
+  252  `lock`: the lock is held
+  253  `lock`: the lock was lost. Otherwise `lock` exits as its command did
   254  the command line or the input is invalid
   255  gossipctl itself failed, or cannot read or write a file
   129, 130, 131, 143  `work` was stopped by SIGHUP, SIGINT, SIGQUIT, SIGTERM
@@ -38,6 +48,7 @@ Examples:
   find photos -type f | gossipctl run create thumbs --lines -
   gossipctl work thumbs -j 8 -- convert {} {}.png
   gossipctl wait thumbs
+  gossipctl lock nightly-report -- ./report.sh
 
 With your own shards and leases:
   gossipctl run create crawl
@@ -133,6 +144,16 @@ pub enum Command {
     Run(RunCommand),
     /// List the tenants that have runs
     Tenants,
+    /// Show how much of each quota is used, or change quotas
+    Quota {
+        #[command(subcommand)]
+        command: Option<QuotaCommand>,
+    },
+    /// Run a command while holding a lock
+    #[command(after_help = LOCK_HELP)]
+    Lock(Lock),
+    /// List the locks that are held
+    Locks,
     /// Register and inspect shards
     #[command(subcommand)]
     Shard(ShardCommand),
@@ -140,7 +161,7 @@ pub enum Command {
     Lease(LeaseCommand),
     /// Print a run's changes until it ends
     Watch { run: String },
-    /// Run a command for each item of a job, or for each shard of any other run
+    /// Run a command for each item of a job or a pool, or for each shard of any other run
     #[command(after_help = WORK_HELP)]
     Work(Work),
     /// Show a run's progress until it ends; exit 0 only if everything is done or skipped
@@ -314,6 +335,12 @@ pub enum LeaseCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum RunCommand {
+    /// Create a run, or create and start a job or a pool
+    Create(Create),
+    /// Add items to a pool, all or none
+    Add(PoolItems),
+    /// Remove items and their cursors from a pool, all or none. Their commands are stopped
+    Remove(PoolItems),
     #[command(flatten)]
     Call(RunCall),
     #[command(flatten)]
@@ -325,9 +352,9 @@ pub enum RunCommand {
 /// The commands that count items in a job, and shards in any other run.
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
-    /// Show how much of a run is done
+    /// Show how much of a run is done, or the workers of a pool
     Progress { run: String },
-    /// List the items that were set aside, or the parked shards
+    /// List the items that were set aside, the parked shards, or a pool's failing and unowned items
     Failed {
         run: String,
         /// List the skipped items or shards instead
@@ -343,15 +370,6 @@ pub enum JobCommand {
 /// The commands that send a single request.
 #[derive(Debug, Subcommand)]
 pub enum RunCall {
-    /// Create a run, or create and start a job
-    Create {
-        run: String,
-        /// Any text to store with the run
-        #[arg(long, default_value = "")]
-        metadata: String,
-        #[command(flatten)]
-        input: JobInput,
-    },
     /// List the tenant's runs
     List,
     /// Show a run
@@ -364,6 +382,13 @@ pub enum RunCall {
         /// A number; 0 pauses the run, and `none` removes the limit
         #[arg(value_parser = parse::limit)]
         limit: Limit,
+    },
+    /// Delete a run automatically once it has ended
+    Retain {
+        run: String,
+        /// How long to keep the run after it has ended, such as 7d, or `forever`
+        #[arg(value_name = "TIME", value_parser = parse::retention)]
+        retention: Retention,
     },
     /// End a run as done; refused while a shard is active or parked
     Complete { run: String },

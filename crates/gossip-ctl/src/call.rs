@@ -4,8 +4,8 @@ use gossip_client::{Client, ClusterView, Consistency, Cursor, Error, LeaseRef, N
 use serde_json::json;
 
 use super::args::{ClusterCommand, Global, Held, LeaseCommand, NewLease, RunCall, ShardCommand};
-use super::outcome::{Failed, mutation, read, under};
-use super::parse::Limit;
+use super::outcome::{Failed, mutation, read, under, with_index};
+use super::parse::{Limit, Retention};
 use super::show::{self, Report};
 use super::{members, pages, ranges};
 
@@ -50,15 +50,7 @@ pub(super) enum Call {
 
 pub(super) async fn call(client: &Client, global: &Global, op: OpId, call: Call) -> Result<Report, Failed> {
     let client = client.at_least(global.at_least.unwrap_or_default());
-    let (report, place) = with_place(execute(&client, global.consistency(), op, call)).await;
-    let mut report = report?;
-    if let Some(place) = place {
-        // Print the index at which the mutation took effect, which stays the same when a retry gets the stored
-        // response.
-        let index = if place.effect_index > 0 { place.effect_index } else { place.index };
-        show::add(&mut report.json, json!({ "index": index }));
-    }
-    Ok(report)
+    with_index(execute(&client, global.consistency(), op, call)).await
 }
 
 async fn execute(client: &Client, consistency: Consistency, op: OpId, call: Call) -> Result<Report, Failed> {
@@ -77,7 +69,6 @@ async fn execute(client: &Client, consistency: Consistency, op: OpId, call: Call
 
 async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCall) -> Result<Report, Failed> {
     let changed = match command {
-        RunCall::Create { run, metadata, .. } => client.create_run(op, &run, metadata.into_bytes()).await,
         RunCall::Start { run } => client.start_run(op, &run).await,
         RunCall::Complete { run } => client.complete_run(op, &run).await,
         RunCall::Fail { run, reason } => client.fail_run(op, &run, &reason).await,
@@ -91,8 +82,17 @@ async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCa
             return Ok(show::runs(&pages::all(page).await.map_err(read)?));
         }
         RunCall::Get { run } => {
-            let run = client.get_run(&run, consistency).await.map_err(read)?;
-            return Ok(show::run(&run.value));
+            let run = client.run_load(&run, consistency).await.map_err(read)?;
+            return Ok(show::run_details(&run.value));
+        }
+        RunCall::Retain { run, retention: Retention(retention) } => {
+            client.set_run_retention(op, &run, retention).await.map_err(mutation)?;
+            let text = match retention {
+                None => format!("{run} is kept until you delete it"),
+                Some(time) => format!("{run} is deleted {} after it has ended", humantime::format_duration(time)),
+            };
+            let retention_ms = retention.map(|time| time.as_millis() as u64);
+            return Ok(under(op, show::done(text, json!({ "run": run, "retention_ms": retention_ms }))));
         }
         RunCall::Limit { run, limit: Limit(limit) } => {
             client.set_run_limit(op, &run, limit).await.map_err(mutation)?;
@@ -132,7 +132,7 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
 
 /// The current lease clock. The clock in a read response advances only with writes, so it could make an expired lease
 /// look live.
-async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
+pub(super) async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
     // The status call has no log position. Give it its own scope, so that it does not overwrite the read's position.
     let now = with_place(client.status()).await.0.map_or(0, |node| node.lease_clock_now_ms);
     now.max(read.lease_clock_ms)

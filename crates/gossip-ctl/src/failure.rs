@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::process::ExitCode;
 
-use gossip_client::{DEADLINE, Error, OpId, TRANSPORT, UNREACHABLE};
+use gossip_client::{DEADLINE, Error, OpId, Reason, TRANSPORT, UNREACHABLE};
 use nix::sys::signal::Signal;
 
 use crate::show;
@@ -30,6 +31,12 @@ pub enum Exit {
     Interrupt = 130,
     Quit = 131,
     Terminated = 143,
+    /// `lock`: the cluster refused the request, or did not respond.
+    LockFailed = 251,
+    /// `lock`: someone else holds the lock.
+    LockHeld = 252,
+    /// `lock`: the lock was lost while the command ran.
+    LockLost = 253,
     /// The command line is invalid.
     Usage = 254,
     /// gossipctl itself failed.
@@ -43,6 +50,12 @@ impl Exit {
             UNREACHABLE | DEADLINE | TRANSPORT => Exit::NoAnswer,
             _ => Exit::Refused,
         }
+    }
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        ExitCode::from(exit as u8)
     }
 }
 
@@ -68,6 +81,10 @@ pub(crate) enum Failure {
     Incomplete(String),
     WorkerFailing(String),
     Stopped(Signal),
+    NotLocked(Box<Error>),
+    LockLost(String),
+    /// The exit code of a lock's command.
+    Command(u8),
 }
 
 impl From<Error> for Failure {
@@ -88,6 +105,11 @@ impl Failure {
         local_error(reason, true, &message).into()
     }
 
+    /// A lock's command was killed by this signal.
+    pub(crate) fn killed_by(signal: Signal) -> Failure {
+        Failure::Command(128 + signal as u8)
+    }
+
     /// Fails unless every endpoint returned a result.
     pub(crate) fn check_responses<T>(responses: Vec<(String, Result<T, Error>)>) -> Result<(), Failure> {
         let total = responses.len();
@@ -97,7 +119,7 @@ impl Failure {
     }
 
     /// Prints the failure, and returns its exit code.
-    pub(crate) fn report(&self, json: bool, err: &mut dyn Write) -> Exit {
+    pub(crate) fn report(&self, json: bool, err: &mut dyn Write) -> ExitCode {
         // These reasons are local to gossipctl; no node sends them.
         let mut local = |reason: &str, message: &str, exit: Exit| {
             let text = if json {
@@ -113,18 +135,24 @@ impl Failure {
                 // The JSON on stdout already has each error.
                 print_error(err, if json { "" } else { &text }, exit)
             }
-            Failure::TooSlow => Exit::TooSlow,
+            Failure::TooSlow => Exit::TooSlow.into(),
             // The reader has closed the pipe, as `| head` does.
-            Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
+            Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done.into(),
             Failure::Output(error) => local("BROKEN", &format!("cannot write the output: {error}"), Exit::Broken),
             Failure::Usage(message) => local("USAGE", message, Exit::Usage),
             Failure::Internal(message) => local("BROKEN", message, Exit::Broken),
             Failure::Incomplete(message) => local("INCOMPLETE", message, Exit::Incomplete),
             Failure::WorkerFailing(message) => local("WORKER_FAILING", message, Exit::WorkerFailing),
-            Failure::Stopped(Signal::SIGHUP) => Exit::Hangup,
-            Failure::Stopped(Signal::SIGINT) => Exit::Interrupt,
-            Failure::Stopped(Signal::SIGQUIT) => Exit::Quit,
-            Failure::Stopped(_) => Exit::Terminated,
+            Failure::Stopped(Signal::SIGHUP) => Exit::Hangup.into(),
+            Failure::Stopped(Signal::SIGINT) => Exit::Interrupt.into(),
+            Failure::Stopped(Signal::SIGQUIT) => Exit::Quit.into(),
+            Failure::Stopped(_) => Exit::Terminated.into(),
+            Failure::Command(code) => ExitCode::from(*code),
+            Failure::LockLost(message) => local("LOCK_LOST", message, Exit::LockLost),
+            Failure::NotLocked(error) => {
+                Failure::Call { error: error.clone(), op: None }.report(json, err);
+                if error.kind() == Reason::LeaseHeld { Exit::LockHeld } else { Exit::LockFailed }.into()
+            }
             Failure::Call { error, op } => {
                 let exit = Exit::of(error);
                 let op = op.filter(|_| exit == Exit::Unknown).map(|op| op.to_string());
@@ -162,8 +190,8 @@ fn local_error(reason: &str, definite: bool, message: &str) -> Error {
     Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message }
 }
 
-pub(crate) fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> Exit {
+pub(crate) fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> ExitCode {
     // If stderr is unwritable, the exit code still reports the failure.
     let _ = err.write_all(text.as_bytes());
-    exit
+    exit.into()
 }

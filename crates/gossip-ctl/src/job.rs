@@ -4,9 +4,10 @@
 pub(crate) mod blocks;
 pub(crate) mod create;
 pub(crate) mod failed;
-mod list;
+pub(crate) mod list;
 pub(crate) mod progress;
 pub(crate) mod sequence;
+pub(crate) mod unsplit;
 pub(crate) mod wait;
 
 use std::ops::Range;

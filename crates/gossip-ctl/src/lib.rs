@@ -7,12 +7,16 @@ mod backup;
 mod call;
 mod certs;
 mod check;
+mod create;
 mod failure;
 mod job;
+mod locks;
 mod members;
 mod outcome;
 mod pages;
 mod parse;
+mod pool;
+mod quota;
 mod ranges;
 pub mod show;
 mod work;
@@ -25,7 +29,7 @@ use clap::error::ErrorKind;
 use gossip_client::{Client, Error, OpId, Options, Tls};
 use gossip_common::logs;
 
-use args::{Cli, Command, Global, JobCommand, RunCall, RunCommand, ShardCommand};
+use args::{Cli, Command, Global, JobCommand, QuotaCommand, RunCommand, ShardCommand};
 use call::Call;
 pub use failure::Exit;
 use failure::{Failure, print_error};
@@ -38,19 +42,19 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs `gossipctl` with the arguments of this process.
 pub fn main() -> ExitCode {
     // The streams are not locked, because `work` writes its command's output from other threads.
-    let exit = run(std::env::args_os().collect(), &mut io::stdout(), &mut io::stderr());
-    ExitCode::from(exit as u8)
+    run(std::env::args_os().collect(), &mut io::stdout(), &mut io::stderr())
 }
 
 /// Runs a command line, which starts with the program name. Results go to `out`, and errors to `err`.
-fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) -> Exit {
+fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) -> ExitCode {
     if let Some(outcome) = work::run_internal(&line) {
-        return outcome.map_or_else(|error| Failure::Internal(error.to_string()).report(false, err), |()| Exit::Done);
+        return outcome
+            .map_or_else(|error| Failure::Internal(error.to_string()).report(false, err), |()| Exit::Done.into());
     }
     let cli = match gossip_flags::parse::<Cli>(line.clone()) {
         Ok(cli) => cli,
         Err(help) if matches!(help.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
-            return write!(out, "{help}").map_or(Exit::Broken, |()| Exit::Done);
+            return write!(out, "{help}").map_or(Exit::Broken, |()| Exit::Done).into();
         }
         Err(error) if asks_json(&line) => {
             return Failure::Usage(error.to_string()).report(true, err);
@@ -65,7 +69,7 @@ fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) 
     };
     let outcome = runtime.block_on(execute(cli, out));
     runtime.shutdown_timeout(EXIT_TIMEOUT);
-    outcome.map_or_else(|failure| failure.report(json, err), |()| Exit::Done)
+    outcome.map_or_else(|failure| failure.report(json, err), |()| Exit::Done.into())
 }
 
 fn client(global: &Global) -> Result<Client, Failure> {
@@ -114,6 +118,24 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
             logs::finish();
             return outcome;
         }
+        Command::Lock(command) => {
+            let outcome = work::lock(&client()?, &command).await;
+            logs::finish();
+            return outcome;
+        }
+        Command::Locks => {
+            let locks = locks::list(&reader(&client()?, &global), global.consistency()).await?;
+            return Ok(print(out, &global, &locks)?);
+        }
+        Command::Quota { command } => {
+            let client = reader(&client()?, &global);
+            let op = op_id(&client, &global);
+            let report = match command {
+                Some(QuotaCommand::Set(change)) => outcome::mutate(op, quota::set(&client, op, change)).await?,
+                None => outcome::with_index(quota::show(&client, global.consistency())).await?,
+            };
+            return Ok(print(out, &global, &report)?);
+        }
         Command::Wait { run } => return job::wait::wait(&client()?, &run, global.json, out).await,
         Command::Todo => return work::todo::todo(io::stdin().lock(), out),
         Command::Check(command) => {
@@ -124,8 +146,17 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Backup { file } => return backup::backup(&client()?, &global, &file, out).await,
         Command::Certs(command) => return certs::certs(&global, &command, out),
         Command::Cluster(command) => Call::Cluster(command),
-        Command::Run(RunCommand::Call(RunCall::Create { run, metadata, input })) if input.is_given() => {
-            return Ok(print(out, &global, &job::create::create(&client()?, &run, &input, metadata).await?)?);
+        Command::Run(RunCommand::Create(command)) => {
+            let client = client()?;
+            return Ok(print(out, &global, &create::create(&client, op_id(&client, &global), command).await?)?);
+        }
+        Command::Run(RunCommand::Add(command)) => {
+            let client = client()?;
+            return Ok(print(out, &global, &pool::items::add(&client, op_id(&client, &global), command).await?)?);
+        }
+        Command::Run(RunCommand::Remove(command)) => {
+            let client = client()?;
+            return Ok(print(out, &global, &pool::items::remove(&client, op_id(&client, &global), command).await?)?);
         }
         Command::Run(RunCommand::Call(command)) => Call::Run(command),
         Command::Run(RunCommand::Job(command)) => {
@@ -144,18 +175,34 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Lease(command) => Call::Lease(command),
     };
     let client = client()?;
-    let op = global.op_id.map_or_else(|| client.op_id(), OpId::again);
+    let op = op_id(&client, &global);
     let report = call::call(&client, &global, op, call).await;
     let report =
         report.map_err(|(error, is_mutation)| Failure::Call { error: error.into(), op: is_mutation.then_some(op) })?;
     Ok(print(out, &global, &report)?)
 }
 
+fn op_id(client: &Client, global: &Global) -> OpId {
+    global.op_id.map_or_else(|| client.op_id(), OpId::again)
+}
+
+/// A client whose reads follow `--at-least`.
+fn reader(client: &Client, global: &Global) -> Client {
+    client.at_least(global.at_least.unwrap_or_default())
+}
+
 async fn job_command(client: &Client, global: &Global, command: JobCommand) -> Result<Report, Failure> {
-    let client = &client.at_least(global.at_least.unwrap_or_default());
+    let client = &reader(client, global);
+    let consistency = global.consistency();
     match command {
-        JobCommand::Progress { run } => Ok(Progress::read(client, &run, global.consistency()).await?.summary()),
-        JobCommand::Failed { run, skipped } => job::failed::list(client, &run, skipped, global.consistency()).await,
+        JobCommand::Progress { run } => match client.run_load(&run, consistency).await?.value {
+            load if load.pool => pool::status::progress(client, &load.run, consistency).await,
+            load => Ok(Progress::of(client, load, consistency).await?.summary()),
+        },
+        JobCommand::Failed { run, skipped } => match client.run_load(&run, consistency).await?.value {
+            load if load.pool && !skipped => pool::status::failed(client, &load.run, consistency).await,
+            _ => job::failed::list(client, &run, skipped, consistency).await,
+        },
         JobCommand::Retry(selection) => job::failed::retry(client, &selection).await,
         JobCommand::Skip(selection) => job::failed::skip(client, &selection).await,
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use gossip_client::{Range, ShardSpec};
 
 /// The bytes of a key. This is a newtype, because clap treats a bare `Vec` as a list of arguments.
@@ -11,6 +12,10 @@ pub struct Key(pub Vec<u8>);
 /// A run's lease limit. This is a newtype, because clap treats a bare `Option` as an optional argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit(pub Option<u32>);
+
+/// How long an ended run is kept. `None` means forever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention(pub Option<Duration>);
 
 /// A shard to register, with the argument that describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,10 +34,37 @@ pub(super) fn some_time(text: &str) -> Result<Duration, String> {
     if time.is_zero() { Err("must be more than zero; use a duration such as 500ms, 30s, 5m".into()) } else { Ok(time) }
 }
 
-/// A lease that is long enough to start a command and to stop it in time.
-pub(super) fn long_lease(text: &str) -> Result<Duration, String> {
-    let lease = duration(text)?;
-    if lease < Duration::from_secs(1) { Err("at least 1s".into()) } else { Ok(lease) }
+/// A retention, or a lease that is long enough to start a command and to stop it in time.
+pub(super) fn at_least_a_second(text: &str) -> Result<Duration, String> {
+    let time = duration(text)?;
+    if time < Duration::from_secs(1) { Err("at least 1s".into()) } else { Ok(time) }
+}
+
+pub(super) fn retention(text: &str) -> Result<Retention, String> {
+    if text == "forever" {
+        return Ok(Retention(None));
+    }
+    at_least_a_second(text).map(|time| Retention(Some(time))).map_err(|why| format!("{why}, or `forever`"))
+}
+
+/// A number of shards or runs. `default` gives 0, as the service expects.
+pub(super) fn quota(text: &str) -> Result<u64, String> {
+    positive_or_default(text, text.parse().ok(), "a number")
+}
+
+/// Like [`quota`], with an optional unit.
+pub(super) fn byte_quota(text: &str) -> Result<u64, String> {
+    // A size that overflows is parsed as the maximum.
+    let size = text.parse().ok().map(|size: ByteSize| size.as_u64()).filter(|size| *size < u64::MAX);
+    positive_or_default(text, size, "a size such as 512MiB")
+}
+
+fn positive_or_default(text: &str, value: Option<u64>, form: &str) -> Result<u64, String> {
+    match value {
+        _ if text == "default" => Ok(0),
+        Some(0) => Err("a quota is at least 1; `default` restores the default".into()),
+        value => value.ok_or_else(|| format!("expected {form}, or `default`")),
+    }
 }
 
 pub(super) fn op_id(text: &str) -> Result<u128, String> {

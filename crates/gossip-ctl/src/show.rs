@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use gossip_client::{
-    Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, RunInfo, ShardInfo, ShardProgress,
-    Tenant,
+    Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, RunInfo, RunLoad, ShardInfo,
+    ShardProgress, Tenant,
 };
 use serde_json::{Map, Value, json};
 
@@ -138,8 +138,26 @@ fn status_json(endpoint: &str, status: &NodeStatus) -> Value {
 }
 
 pub(super) fn run(run: &RunInfo) -> Report {
+    Report { json: run_json(run), text: fields(&run_fields(run)) }
+}
+
+/// The output of `run get`.
+pub(super) fn run_details(load: &RunLoad) -> Report {
+    let retention_ms = load.retention.map(|time| time.as_millis() as u64);
+    let mut all = run_fields(&load.run);
+    all.extend([
+        ("kind", if load.pool { "pool".into() } else { String::new() }),
+        ("size", load.bytes.map(bytes).unwrap_or_default()),
+        ("retention", retention_ms.map(time).unwrap_or_default()),
+    ]);
+    let mut json = run_json(&load.run);
+    add(&mut json, json!({ "pool": load.pool, "bytes": load.bytes, "retention_ms": retention_ms }));
+    Report { json, text: fields(&all) }
+}
+
+fn run_fields(run: &RunInfo) -> Vec<(&'static str, String)> {
     let counts = run.counts;
-    let text = fields(&[
+    vec![
         ("run", run.run.clone()),
         ("status", run.status.to_string()),
         ("reason", printable(&run.reason)),
@@ -150,8 +168,7 @@ pub(super) fn run(run: &RunInfo) -> Report {
         ("split", counts.split.to_string()),
         ("cancelled", counts.cancelled.to_string()),
         ("metadata", readable_key(&run.metadata)),
-    ]);
-    Report { json: run_json(run), text }
+    ]
 }
 
 fn run_json(run: &RunInfo) -> Value {
@@ -376,12 +393,12 @@ fn or_dash(text: &str) -> String {
 }
 
 /// Rounds down to a tenth of a second below a minute, and to a second above.
-fn time(ms: u64) -> String {
+pub(super) fn time(ms: u64) -> String {
     let unit = if ms < 60_000 { 100 } else { 1_000 };
     humantime::format_duration(Duration::from_millis(ms / unit * unit)).to_string()
 }
 
-fn bytes(bytes: u64) -> String {
+pub(super) fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut value = bytes as f64;
     let mut name = "B";

@@ -1,5 +1,5 @@
-//! `gossipctl work`: runs any command as a worker. The `job` module runs it for each item of a job, and the `shards`
-//! module for each shard of any other run.
+//! `gossipctl work` and `gossipctl lock`: run any command under a lease. The `job` and `pool` modules run it for each item, the
+//! `shards` module for each shard of any other run, and the `lock` module once.
 //!
 //! Two gossipctl processes run each command. This one talks to the cluster and sends the lease deadline to the *supervisor*,
 //! which starts the command. The supervisor kills the command and its descendants before that deadline, or as soon as this
@@ -7,9 +7,12 @@
 
 mod control;
 mod environment;
+mod exec;
 mod job;
 mod last_lines;
+mod lock;
 mod messages;
+mod pool;
 mod process_tree;
 mod shard_command;
 mod shard_supervisor;
@@ -23,12 +26,13 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, RunInfo, RunStatus};
+use gossip_client::{Client, Consistency, RunLoad, RunStatus};
 use tokio::time::sleep;
 
 use crate::args::Work;
 use crate::failure::Failure;
 use crate::show;
+pub(super) use lock::lock;
 use shutdown::Shutdown;
 use worker::Worker;
 
@@ -40,7 +44,11 @@ pub(super) async fn work(client: Client, json: bool, args: Work) -> Result<(), F
     tokio::spawn(warn_of_ignored_input());
     let work = async {
         let Some(run) = worker.shutdown.unless_stopping(started_run(&worker)).await else { return Ok(()) };
-        match crate::job::of(&run?)? {
+        let load = run?;
+        if load.pool {
+            return pool::work(&worker).await;
+        }
+        match crate::job::of(&load.run)? {
             Some(job) => job::work(&worker, job).await,
             None => shards::work(&worker).await,
         }
@@ -53,21 +61,21 @@ pub(super) async fn work(client: Client, json: bool, args: Work) -> Result<(), F
 }
 
 /// Waits until the run has started, because workers may come up while shards are still being registered.
-async fn started_run(worker: &Worker) -> Result<RunInfo, Failure> {
-    let read = async || worker.client.get_run(worker.run(), Consistency::Linearizable).await.map(|read| read.value);
+async fn started_run(worker: &Worker) -> Result<RunLoad, Failure> {
+    let read = async || worker.client.run_load(worker.run(), Consistency::Linearizable).await.map(|read| read.value);
     // Report a wrong address or name immediately. Later outages are retried.
-    let mut run = read().await?;
-    if run.status == RunStatus::Open {
-        worker.log(&show::done(format!("waiting for {} to start", run.run), show::progress(&run).json));
+    let mut load = read().await?;
+    if load.run.status == RunStatus::Open {
+        worker.log(&show::done(format!("waiting for {} to start", load.run.run), show::progress(&load.run).json));
     }
-    while run.status == RunStatus::Open {
+    while load.run.status == RunStatus::Open {
         sleep(POLL).await;
         match read().await {
             Err(error) if error.is_passing() => {}
-            outcome => run = outcome?,
+            outcome => load = outcome?,
         }
     }
-    Ok(run)
+    Ok(load)
 }
 
 /// Warns if stdin has data, because users of xargs expect a piped list to be processed. This does not consume the
@@ -87,13 +95,15 @@ async fn warn_of_ignored_input() {
     }
 }
 
-/// Runs an internal subcommand that `gossipctl work` uses for its child processes. Returns `None` for any other command line.
+/// Runs an internal subcommand that `gossipctl` uses for its child processes. Returns `None` for any other command line.
 pub(super) fn run_internal(line: &[OsString]) -> Option<io::Result<()>> {
     let (word, rest) = line.get(1..)?.split_first()?;
     match word.to_str()? {
         shard_supervisor::SUPERVISE => Some(shard_supervisor::supervise(rest)),
         shard_supervisor::EXEC => Some(Err(shard_supervisor::exec_command(rest))),
         job::supervisor::SUPERVISE => Some(job::supervisor::supervise()),
+        lock::supervisor::SUPERVISE => Some(lock::supervisor::supervise(rest)),
+        lock::supervisor::EXEC => lock::supervisor::exec_command(rest),
         _ => None,
     }
 }

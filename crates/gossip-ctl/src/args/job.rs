@@ -35,7 +35,11 @@ The command saves progress by writing keys to file descriptor 3, in ascending by
 
 Exit code 0 completes the shard. 75 releases it. Anything else parks it, with the last line of stderr as the reason.
 
-In both kinds of run, the command and its children are killed before another worker can get the shard. \
+In a pool (`run create --pool`), each worker runs one command per item that it owns, and restarts it when it exits. {} is \
+the item. `checkpoint` saves any text as the item's cursor, and the next command gets it in GOSSIP_CURSOR_TEXT. When the \
+item moves to another worker, the command gets SIGTERM.
+
+In every kind of run, the command and its children are killed before another worker can get the shard. \
 gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number.";
 
 #[derive(Args, Debug)]
@@ -45,11 +49,11 @@ pub struct Work {
     #[arg(long, env = "GOSSIP_WORKER")]
     pub worker: Option<String>,
     /// The lease's length; it is renewed while the command runs
-    #[arg(long, value_name = "TIME", value_parser = parse::long_lease, default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = parse::at_least_a_second, default_value = "30s")]
     pub lease: Duration,
-    /// How many commands to run at once
-    #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1_024))]
-    pub jobs: u16,
+    /// How many commands to run at once [default: 1; in a pool, no limit]
+    #[arg(short, long, value_name = "N", value_parser = value_parser!(u16).range(1..=1_024))]
+    pub jobs: Option<u16>,
     /// Jobs only: items per command. A batch that keeps failing is halved until the failing item is found [default: 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub batch: Option<u64>,
@@ -72,6 +76,13 @@ pub struct Work {
     /// The command to run
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
+}
+
+impl Work {
+    /// The number of parallel commands, outside a pool.
+    pub fn slots(&self) -> u16 {
+        self.jobs.unwrap_or(1)
+    }
 }
 
 /// The items of a job. Any one of these flags creates, partitions and starts the run. The command is safe to repeat.

@@ -72,10 +72,23 @@ async fn store(client: &Client, run: &str, job: &Job, roots: &[ShardSpec]) -> Re
             Err(error) => match current().await {
                 // Another `run create` made progress, or our own request took effect despite the error.
                 Ok(now) if now.roots != info.roots || now.status != info.status => now,
-                _ => return Err(error),
+                _ => return Err(with_remedy(error, run)),
             },
         };
     }
+}
+
+/// Explains that a job whose shards were not all registered still takes space.
+fn with_remedy(mut failure: Failure, run: &str) -> Failure {
+    if let Failure::Call { error, .. } = &mut failure
+        && error.kind() != Reason::RunExists
+    {
+        error.message += &format!(
+            "\n{run} is only partly stored, has not started, and counts against the quota. Repeat this command to continue. \
+             To remove it: gossipctl run cancel {run} && gossipctl run delete {run}"
+        );
+    }
+    failure
 }
 
 /// The last request also starts the run.

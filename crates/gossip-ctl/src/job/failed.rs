@@ -1,11 +1,15 @@
 //! `run failed`, `run retry` and `run skip`: a job's failed (parked) items, or the parked shards of any other run.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use futures::{StreamExt, TryStreamExt, stream};
 use gossip_client::{Client, Consistency, Error, RunStatus, ShardInfo, ShardStatus};
 use gossip_common::format::count;
 use gossip_common::job::{Cause, ItemFailure, Job};
 use serde_json::{Value, json};
 
+use super::unsplit::Unsplit;
 use crate::args::Selection;
 use crate::failure::Failure;
 use crate::show::{self, Report, printable};
@@ -22,12 +26,23 @@ struct Entry {
 }
 
 impl Entry {
-    fn new(job: Option<&Job>, shard: ShardInfo) -> Entry {
+    /// A shard has one entry, unless a quota kept its failed items from being split off.
+    fn all(job: Option<&Job>, shard: ShardInfo) -> Vec<Entry> {
         let remaining = job.and_then(|job| super::remaining(job, &shard));
-        Entry {
-            failure: job.and_then(|_| super::state(shard.cursor.as_ref()).failure),
-            items: remaining.map_or(1, |items| items.end.saturating_sub(items.start)),
-            shard,
+        match remaining.map(|remaining| Unsplit::of(shard.cursor.as_ref(), remaining)) {
+            Some(Unsplit { failed, todo }) if todo.is_empty() && !failed.is_empty() => {
+                let entry = |(items, failure): (Range<u64>, _)| Entry {
+                    shard: ShardInfo { cursor: None, ..shard.clone() },
+                    failure: Some(failure),
+                    items: items.end.saturating_sub(items.start),
+                };
+                failed.into_iter().map(entry).collect()
+            }
+            unsplit => vec![Entry {
+                failure: job.and_then(|_| super::state(shard.cursor.as_ref()).failure),
+                items: unsplit.map_or(1, |unsplit| unsplit.count()),
+                shard,
+            }],
         }
     }
 
@@ -69,7 +84,12 @@ async fn entries(
     skipped: bool,
     consistency: Consistency,
 ) -> Result<(Vec<Entry>, &'static str), Failure> {
-    let info = client.get_run(run, consistency).await?.value;
+    let load = client.run_load(run, consistency).await?.value;
+    if load.pool {
+        let message = format!("{run} is a pool, whose workers restart failing items; `run remove` removes one");
+        return Err(Failure::rejected("WRONG_RUN_KIND", message));
+    }
+    let info = load.run;
     let job = super::of(&info)?;
     let status = match info.status {
         _ if skipped => ShardStatus::Done,
@@ -79,7 +99,7 @@ async fn entries(
     };
     let shards = super::shards(client, run, Some(status), consistency).await?.value;
     let shards = shards.into_iter().filter(|summary| summary.skipped == skipped);
-    let mut entries: Vec<_> = shards.map(|summary| Entry::new(job.as_ref(), summary.shard)).collect();
+    let mut entries: Vec<_> = shards.flat_map(|summary| Entry::all(job.as_ref(), summary.shard)).collect();
     entries.retain(|entry| status != ShardStatus::Cancelled || entry.failure.is_some());
     entries.sort_by(|a, b| a.shard.range.cmp(&b.shard.range));
     Ok((entries, if job.is_some() { "item" } else { "shard" }))
@@ -128,12 +148,23 @@ async fn for_each_selected(
     change: impl AsyncFn(&str) -> Result<(), Error>,
 ) -> Result<(u64, &'static str), Failure> {
     let Selection { run, items: names } = selection;
-    let (mut entries, noun) = entries(client, run, false, Consistency::Linearizable).await?;
+    let (entries, noun) = entries(client, run, false, Consistency::Linearizable).await?;
     if let Some(unknown) = names.iter().find(|name| !entries.iter().any(|entry| entry.is_named(name))) {
         return Err(Failure::rejected("SHARD_NOT_PARKED", format!("{unknown:?} is not a failed {noun} of {run}")));
     }
-    entries.retain(|entry| names.is_empty() || names.iter().any(|name| entry.is_named(name)));
-    let changes = stream::iter(&entries).map(|entry| change(&entry.shard.shard));
+    let is_selected = |entry: &&Entry| names.is_empty() || names.iter().any(|name| entry.is_named(name));
+    let (entries, others): (Vec<_>, Vec<_>) = entries.iter().partition(is_selected);
+    let shards: BTreeSet<_> = entries.iter().map(|entry| entry.shard.shard.as_str()).collect();
+    if let Some(other) = others.iter().find(|other| shards.contains(other.shard.shard.as_str())) {
+        let message = format!(
+            "{:?} failed at a full quota, so it shares the shard {} with an item that you named. Name that shard to \
+             select all of its failed items",
+            other.name(),
+            other.shard.shard
+        );
+        return Err(Failure::rejected("INVALID_ARGUMENT", message));
+    }
+    let changes = stream::iter(shards).map(|shard| change(shard));
     changes.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
     Ok((entries.iter().map(|entry| entry.items).sum(), noun))
 }

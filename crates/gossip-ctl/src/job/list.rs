@@ -22,7 +22,7 @@ const COMPRESSED: [&[u8]; 6] =
 const MAX_CONTROL_CHARACTERS: usize = 8;
 
 /// Reads the file, or stdin for `-`. Returns the items, each followed by a NUL.
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "stdin".into() } else { path.display().to_string() };
     let mut bytes = Vec::new();

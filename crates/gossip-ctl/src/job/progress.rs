@@ -7,6 +7,7 @@ use gossip_common::format::{self, count};
 use gossip_common::job::Job;
 use serde_json::json;
 
+use super::unsplit::Unsplit;
 use crate::failure::Failure;
 use crate::show::{self, Report};
 
@@ -24,7 +25,15 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) async fn read(client: &Client, run: &str, consistency: Consistency) -> Result<Progress, Failure> {
-        let load = client.run_load(run, consistency).await?.value;
+        Progress::of(client, client.run_load(run, consistency).await?.value, consistency).await
+    }
+
+    pub(crate) async fn of(client: &Client, load: RunLoad, consistency: Consistency) -> Result<Progress, Failure> {
+        if load.pool {
+            let run = &load.run.run;
+            let message = format!("{run} is a pool, whose items never finish; see `gossipctl run progress {run}`");
+            return Err(Failure::rejected("WRONG_RUN_KIND", message));
+        }
         let counts = load.run.counts;
         let mut progress = Progress {
             is_job: false,
@@ -51,8 +60,8 @@ impl Progress {
             let shard = &summary.shard;
             let all = job.remaining(&shard.range.start, &shard.range.end, None);
             let Some((all, remaining)) = all.zip(super::remaining(job, shard)) else { continue };
-            let processed = remaining.start.saturating_sub(all.start);
-            let unprocessed = remaining.end.saturating_sub(remaining.start);
+            let unprocessed = Unsplit::of(shard.cursor.as_ref(), remaining).count();
+            let processed = all.end.saturating_sub(all.start).saturating_sub(unprocessed);
             match shard.status {
                 ShardStatus::Split => continue,
                 ShardStatus::Done if summary.skipped => self.skipped += unprocessed,
@@ -112,17 +121,13 @@ impl Progress {
 
     /// Returns `None` while the run can make progress. Succeeds only if everything is done or skipped.
     pub(crate) fn outcome(&self) -> Option<Result<(), Failure>> {
-        let RunInfo { run, status, counts, reason, .. } = &self.load.run;
+        let RunInfo { run, status, counts, .. } = &self.load.run;
         let incomplete = |message: String| Some(Err(Failure::Incomplete(message)));
         let unit = if self.is_job { "item" } else { "shard" };
         match status {
             RunStatus::Open => None,
             RunStatus::Active if counts.active > 0 => None,
-            RunStatus::Failed | RunStatus::Cancelled => {
-                let ending = if *status == RunStatus::Failed { "failed" } else { "was cancelled" };
-                let colon = if reason.is_empty() { "" } else { ": " };
-                incomplete(format!("{run} {ending}{colon}{}", show::printable(reason)))
-            }
+            RunStatus::Failed | RunStatus::Cancelled => Some(Err(aborted(&self.load.run))),
             _ if counts.parked > 0 => incomplete(format!(
                 "{} failed. `gossipctl run failed {run}` shows why; continue with `run retry` or `run skip`",
                 count(self.failed.max(counts.parked), unit)
@@ -132,6 +137,13 @@ impl Progress {
             _ => Some(Ok(())),
         }
     }
+}
+
+/// The outcome of a run that has failed or was cancelled.
+pub(crate) fn aborted(RunInfo { run, status, reason, .. }: &RunInfo) -> Failure {
+    let ending = if *status == RunStatus::Failed { "failed" } else { "was cancelled" };
+    let colon = if reason.is_empty() { "" } else { ": " };
+    Failure::Incomplete(format!("{run} {ending}{colon}{}", show::printable(reason)))
 }
 
 fn speed(rate: f64) -> String {

@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use gossip_client::clock::Moment;
-use gossip_client::{LeaseGuard, Lost};
+use gossip_client::{Client, LeaseGuard, Lost};
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::messages::{Deadline, Request};
-use super::worker::Worker;
+use super::worker::{self, Worker};
 
 /// How often the lease and the timeouts are checked.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why gossipctl interrupted a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,11 +25,8 @@ pub(super) enum Interruption {
 #[derive(Debug)]
 pub(super) struct Control<'a> {
     worker: &'a Worker,
-    guard: &'a LeaseGuard,
+    deadlines: Deadlines<'a>,
     signals: watch::Receiver<Option<Signal>>,
-    /// The lease deadline that was last sent to the supervisor.
-    until: Moment,
-    is_revoked: bool,
     next_check: Instant,
     last_progress: Instant,
     interrupted: Option<(Interruption, Instant)>,
@@ -40,10 +37,8 @@ impl<'a> Control<'a> {
         let now = Instant::now();
         Control {
             worker,
-            guard,
+            deadlines: Deadlines::new(&worker.client, guard, worker::notice(worker.args.lease)),
             signals: worker.shutdown.signals(),
-            until: guard.believed_until(),
-            is_revoked: false,
             next_check: now + CHECK_INTERVAL,
             last_progress: now,
             interrupted: None,
@@ -52,7 +47,7 @@ impl<'a> Control<'a> {
 
     /// The deadline to start the command with.
     pub(super) fn deadline(&self) -> Deadline {
-        Deadline { until: self.until.as_nanos(), notice: self.worker.notice() }
+        self.deadlines.current()
     }
 
     pub(super) fn note_progress(&mut self) {
@@ -82,6 +77,13 @@ impl<'a> Control<'a> {
         }
     }
 
+    /// Asks the command to exit within the grace period, unless a signal or the loss of the lease already does.
+    pub(super) fn stop(&mut self) -> Option<Request> {
+        let is_stopping = self.interrupted.is_some() || self.worker.shutdown.signal().is_some();
+        (!is_stopping && self.deadlines.guard.check().is_ok())
+            .then(|| self.interrupt(Interruption::Signal, Signal::SIGTERM))
+    }
+
     fn interrupt(&mut self, interruption: Interruption, signal: Signal) -> Request {
         self.interrupted.get_or_insert((interruption, Instant::now()));
         Request::Signal(signal as i32)
@@ -97,12 +99,38 @@ impl<'a> Control<'a> {
             }
             _ => {}
         }
+        self.deadlines.check()
+    }
+}
+
+/// Follows a lease, to keep the supervisor's deadline up to date.
+#[derive(Debug)]
+pub(super) struct Deadlines<'a> {
+    client: &'a Client,
+    guard: &'a LeaseGuard,
+    notice: Duration,
+    /// The deadline that was last sent to the supervisor.
+    until: Moment,
+    is_revoked: bool,
+}
+
+impl<'a> Deadlines<'a> {
+    pub(super) fn new(client: &'a Client, guard: &'a LeaseGuard, notice: Duration) -> Self {
+        Deadlines { client, guard, notice, until: guard.believed_until(), is_revoked: false }
+    }
+
+    pub(super) fn current(&self) -> Deadline {
+        Deadline { until: self.until.as_nanos(), notice: self.notice }
+    }
+
+    /// The message for the supervisor, if the deadline has changed.
+    pub(super) fn check(&mut self) -> Option<Request> {
         let until = match self.guard.check() {
             // Another worker may hold the shard, or the run has ended. Allow the command only the SIGTERM notice period
             // to exit.
             Err(Lost::Refused(_)) if !self.is_revoked => {
                 self.is_revoked = true;
-                now.after(self.worker.notice())
+                self.client.now().after(self.notice)
             }
             Err(_) => return None,
             Ok(()) => self.guard.believed_until(),

@@ -37,11 +37,17 @@ pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {
 pub(super) fn of_shard(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
     let range = guard.range();
     let mut variables = of_lease(guard, Some(guard.lease().fence));
-    for (name, key) in [(START, &range.start[..]), (END, &range.end[..]), (CURSOR, cursor)] {
-        variables.push((name.to_string(), Some(hex::encode(key).into())));
-        variables.push((format!("{name}_TEXT"), text(key).map(OsString::from)));
-    }
+    variables.extend([of_key(START, &range.start), of_key(END, &range.end), of_key(CURSOR, cursor)].concat());
     variables
+}
+
+/// The variables for an item of a pool. `cursor` is empty if none was saved.
+pub(super) fn of_item(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
+    [of_lease(guard, Some(guard.lease().fence)), of_key(CURSOR, cursor)].concat()
+}
+
+fn of_key(name: &str, key: &[u8]) -> Variables {
+    vec![(name.to_string(), Some(hex::encode(key).into())), (format!("{name}_TEXT"), text(key).map(OsString::from))]
 }
 
 /// The key as text, if a script can handle it.

@@ -11,7 +11,7 @@ mod runner;
 mod shard;
 mod shell;
 pub(super) mod supervisor;
-mod template;
+pub(super) mod template;
 
 use std::convert::Infallible;
 use std::time::Duration;

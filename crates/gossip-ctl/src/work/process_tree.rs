@@ -1,8 +1,8 @@
 //! Inside a supervisor: waits for a command and its descendants, and kills them before the lease may be lost.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::AsFd;
-use std::process::Child;
 use std::time::Duration;
 
 use gossip_client::clock::Moment;
@@ -16,7 +16,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use super::messages::{self, Deadline, Receiver, Request, Sender};
-use super::shutdown::SIGNALS;
+use super::shutdown::{SIGNALS, stop_signals};
 
 /// How long descendants may outlive the command, for example a `tee` of its output.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ pub(super) fn supervise(work: impl AsyncFnOnce(Monitor, Sender) -> io::Result<()
         // `gossipctl` decides which signals the command receives. Installing a handler also restores the default
         // disposition in the command, which would otherwise inherit ignored signals when started as a script's
         // background job.
-        for signal in SIGNALS {
+        for signal in stop_signals() {
             drop(unix::signal(SignalKind::from_raw(signal as i32))?);
         }
         // Install this before any child starts: while SIGCHLD is ignored, the kernel discards exit statuses.
@@ -48,16 +48,16 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    /// Waits until the command, which leads its own process group, and all its descendants have exited. Returns how it ended, and
+    /// Waits until the command and all its descendants have exited. Returns how it ended, and
     /// whether its deadline stopped it. Returns `None` if `gossipctl` has exited.
-    pub(super) async fn watch(&mut self, command: &Child, deadline: Deadline) -> Option<(Cause, bool)> {
+    pub(super) async fn watch(&mut self, command: Pid, deadline: Deadline) -> Option<(Cause, bool)> {
         let Deadline { mut until, notice } = deadline;
         let ticks = self.ticks.get_or_insert_with(|| {
             let mut ticks = interval((notice / 20).max(Duration::from_millis(5)));
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks
         });
-        let mut tree = ProcessTree { command: Pid::from_raw(command.id().cast_signed()), exit: None };
+        let mut tree = ProcessTree { command, exit: None };
         let mut expired = false;
         let mut orphaned = false;
         loop {
@@ -71,11 +71,13 @@ impl Monitor {
                 _ = self.exits.recv() => {}
                 _ = ticks.tick() => {}
             }
-            if tree.reap() {
-                let cause = tree.exit.map_or_else(|| Cause::Signal("an unknown signal".into()), |(cause, _)| cause);
-                return (!orphaned).then_some((cause, expired));
-            }
+            let has_ended = tree.reap();
             let left = Moment::from_nanos(until).since(Moment::now());
+            if has_ended {
+                let cause = tree.exit.map_or_else(|| Cause::Signal("an unknown signal".into()), |(cause, _)| cause);
+                // If this process was paused, the command may have run beyond its deadline.
+                return (!orphaned).then_some((cause, expired || left.is_zero()));
+            }
             if !expired && left <= notice {
                 expired = true;
                 tree.signal(Signal::SIGTERM as i32);
@@ -89,16 +91,36 @@ impl Monitor {
 }
 
 struct ProcessTree {
-    /// The command's process id, which is also the id of its process group.
+    /// The command's process id. It is also the id of its process group, except for a lock's command at a terminal.
     command: Pid,
     exit: Option<(Cause, Instant)>,
 }
 
 impl ProcessTree {
     fn signal(&self, number: i32) {
-        if let Ok(signal) = Signal::try_from(number) {
-            // Ignore errors, because the process group may have just exited.
-            let _ = killpg(self.command, signal);
+        let Ok(signal) = Signal::try_from(number) else { return };
+        if SIGNALS.contains(&signal) {
+            self.signal_all(signal);
+        } else if self.exit.is_none() {
+            // A signal such as SIGUSR1 would kill the children that do not expect it.
+            let _ = kill(self.command, signal);
+        }
+    }
+
+    /// Signals the command's process group, or all descendants if there is no such group.
+    fn signal_all(&self, signal: Signal) {
+        if killpg(self.command, signal).is_ok() {
+            return;
+        }
+        let processes = processes();
+        let mut parents = vec![Pid::this()];
+        let mut seen = BTreeSet::new();
+        while let Some(parent) = parents.pop() {
+            for (child, _) in processes.iter().filter(|(child, of)| *of == parent && seen.insert(*child)) {
+                // Ignore errors, because the process may have just exited.
+                let _ = kill(*child, signal);
+                parents.push(*child);
+            }
         }
     }
 
@@ -119,7 +141,7 @@ impl ProcessTree {
 
     /// Kills the process group. Processes that left it are killed by later calls, as they become orphans.
     fn kill(&self) {
-        let _ = killpg(self.command, Signal::SIGKILL);
+        self.signal_all(Signal::SIGKILL);
         for child in children() {
             let _ = kill(child, Signal::SIGKILL);
         }
@@ -128,13 +150,18 @@ impl ProcessTree {
 
 /// The children of this process.
 pub(super) fn children() -> Vec<Pid> {
-    let me = std::process::id().to_string();
-    let is_child = |pid: &i32| {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // `PID (NAME) STATE PARENT …`, where the name may contain any character.
-        stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(1)) == Some(me.as_str())
+    let me = Pid::this();
+    processes().into_iter().filter(|(_, parent)| *parent == me).map(|(child, _)| child).collect()
+}
+
+/// Every process, with its parent.
+fn processes() -> Vec<(Pid, Pid)> {
+    let with_parent = |pid: i32| {
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+        // `PID (NAME) STATE PARENT …`, where the name may contain any byte.
+        let parent = String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()?;
+        Some((Pid::from_raw(pid), Pid::from_raw(parent)))
     };
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(is_child).map(Pid::from_raw).collect()
+    entries.filter_map(|entry| with_parent(entry.file_name().to_str()?.parse().ok()?)).collect()
 }

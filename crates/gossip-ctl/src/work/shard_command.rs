@@ -1,13 +1,16 @@
 //! Runs the command once on a shard, and saves its checkpoints.
 
+use std::future::pending;
 use std::io;
+use std::pin::pin;
 
+use futures::FutureExt;
 use gossip_client::{Cursor, LeaseGuard};
 use gossip_common::job::Cause;
 use tokio::sync::watch;
 
 use super::control::{Control, Interruption};
-use super::messages::Event;
+use super::messages::{Event, Invocation};
 use super::supervisor::Supervisor;
 use super::worker::{Worker, warn};
 use super::{environment, shard_supervisor};
@@ -25,11 +28,9 @@ pub(super) enum Ended {
     },
     /// The lease may be lost, or the supervisor was killed.
     Abandoned,
-    /// This process received a signal.
+    /// The command was stopped, or must run again. The lease can be released.
     Stopped,
     NotStarted(String),
-    /// The command succeeded, but had resumed from a cursor that may have skipped keys.
-    MustRestart,
 }
 
 /// Runs the command. Returns how it ended, and whether the cursor moved.
@@ -37,46 +38,67 @@ pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ende
     let granted = guard.grant().cursor.as_ref();
     let is_unordered = granted.is_some_and(|cursor| cursor.token == UNORDERED);
     let resumed = granted.filter(|_| !is_unordered).map(|cursor| &cursor.key[..]);
-    let mut control = Control::new(worker, guard);
-    let deadline = serde_json::to_string(&control.deadline())?;
-    let mut supervisor = Supervisor::start(&worker.client, |command| {
-        command.arg(shard_supervisor::SUPERVISE).arg(deadline).args(&worker.args.command);
-        environment::apply(&environment::of_shard(guard, resumed.unwrap_or_default()), command.as_std_mut());
-    })?;
+    let variables = environment::of_shard(guard, resumed.unwrap_or_default());
+    let invocation = Invocation { command: worker.args.command.clone(), variables };
 
     let (to_save, unsaved) = watch::channel(None);
     let mut checkpoints = Checkpoints { guard, last: granted.map(|cursor| cursor.key.clone()), is_unordered, to_save };
-    let supervise = async {
-        let ended = loop {
-            tokio::select! {
-                request = control.next() => supervisor.requests.send(&request).await,
-                event = supervisor.events.next::<Event>() => match event {
-                    Some(Event::Checkpoint(key)) => {
-                        control.note_progress();
-                        checkpoints.push(key);
-                    }
-                    Some(Event::Unreadable(line)) => warn(&format!(
-                        "file descriptor 3: expected `checkpoint KEY`, got {line:?}"
-                    )),
-                    Some(Event::NotStarted { message, .. }) => break Ended::NotStarted(message),
-                    Some(Event::Ended { cause, last_line, expired }) => break match control.interruption() {
-                        Some(Interruption::Signal) => Ended::Stopped,
-                        Some(Interruption::Stalled) => Ended::Exited { cause: Cause::Stalled, last_line },
-                        None if expired => Ended::Abandoned,
-                        None if cause == Cause::ExitCode(0) && checkpoints.is_unordered && resumed.is_some() => {
-                            Ended::MustRestart
-                        }
-                        None => Ended::Exited { cause, last_line },
-                    },
-                    None => break Ended::Abandoned,
-                },
+    let run = async move {
+        let ended = match supervise(worker, guard, &invocation, pending(), |key| checkpoints.push(key)).await? {
+            // The command had resumed from a cursor that may have skipped keys.
+            Ended::Exited { cause: Cause::ExitCode(0), .. } if checkpoints.is_unordered && resumed.is_some() => {
+                Ended::Stopped
             }
+            ended => ended,
         };
         let has_moved = !checkpoints.is_unordered && checkpoints.last.as_deref() != resumed;
         drop(checkpoints);
-        supervisor.finish().await.map(|()| (ended, has_moved))
+        Ok((ended, has_moved))
     };
-    tokio::join!(supervise, save(worker, guard, unsaved)).0
+    tokio::join!(run, save(worker, guard, unsaved)).0
+}
+
+/// Runs a command until it and all its descendants have exited. It gets SIGTERM when `stop` resolves.
+pub(super) async fn supervise(
+    worker: &Worker,
+    guard: &LeaseGuard,
+    invocation: &Invocation,
+    stop: impl Future<Output = ()>,
+    mut on_checkpoint: impl FnMut(Vec<u8>),
+) -> io::Result<Ended> {
+    let mut control = Control::new(worker, guard);
+    let deadline = serde_json::to_string(&control.deadline())?;
+    let mut supervisor = Supervisor::start(&worker.client, |command| {
+        command.arg(shard_supervisor::SUPERVISE).arg(deadline).args(&invocation.command);
+        environment::apply(&invocation.variables, command.as_std_mut());
+    })?;
+    let mut stop = pin!(stop.fuse());
+    let ended = loop {
+        tokio::select! {
+            request = control.next() => supervisor.requests.send(&request).await,
+            () = &mut stop => if let Some(request) = control.stop() {
+                supervisor.requests.send(&request).await;
+            },
+            event = supervisor.events.next::<Event>() => match event {
+                Some(Event::Checkpoint(key)) => {
+                    control.note_progress();
+                    on_checkpoint(key);
+                }
+                Some(Event::Unreadable(line)) => warn(&format!(
+                    "file descriptor 3: expected `checkpoint KEY`, got {line:?}"
+                )),
+                Some(Event::NotStarted { message, .. }) => break Ended::NotStarted(message),
+                Some(Event::Ended { cause, last_line, expired }) => break match control.interruption() {
+                    Some(Interruption::Signal) => Ended::Stopped,
+                    Some(Interruption::Stalled) => Ended::Exited { cause: Cause::Stalled, last_line },
+                    None if expired => Ended::Abandoned,
+                    None => Ended::Exited { cause, last_line },
+                },
+                None => break Ended::Abandoned,
+            },
+        }
+    };
+    supervisor.finish().await.map(|()| ended)
 }
 
 /// Checks the order of a command's checkpoints before they are coalesced.

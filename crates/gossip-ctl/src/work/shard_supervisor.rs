@@ -1,4 +1,4 @@
-//! The supervisor of a shard's command. It also forwards the command's checkpoints and stderr.
+//! The supervisor of the command for a shard, or for an item of a pool. It also forwards the command's checkpoints and stderr.
 //!
 //! If the supervisor is killed, the kernel kills the command.
 
@@ -9,14 +9,13 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use nix::sys::prctl;
-use nix::sys::signal::Signal;
-use nix::unistd::getppid;
+use nix::unistd::Pid;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::exec::exec;
 use super::last_lines::LastLines;
 use super::messages::{Deadline, Event, Sender};
 use super::process_tree::{self, LINGER, Monitor};
@@ -80,7 +79,9 @@ async fn run(
     thread::spawn(move || sender.send(forward_stderr(stderr)));
     let forwarded = tokio::spawn(forward_checkpoints(pipe::Receiver::from_owned_fd(checkpoints.into())?, events));
 
-    let Some((cause, expired)) = monitor.watch(&child, deadline).await else { return Ok(()) };
+    let Some((cause, expired)) = monitor.watch(Pid::from_raw(child.id().cast_signed()), deadline).await else {
+        return Ok(());
+    };
     // The pipes are closed by now, unless the command passed them to another process.
     let last_line = timeout(LINGER, last_line).await.map(Result::unwrap_or_default).unwrap_or_default();
     let Ok(Ok(Some(mut events))) = timeout(LINGER, forwarded).await else { return Ok(()) };
@@ -146,19 +147,10 @@ fn parse_line(line: &[u8]) -> Event {
     )
 }
 
-/// Replaces this process with the command, which the kernel kills when the supervisor dies.
+/// Becomes the command, or reports the failure on file descriptor 3.
 pub(super) fn exec_command(line: &[OsString]) -> io::Error {
-    let Some((parent, [program, arguments @ ..])) = line.split_first() else {
-        return io::Error::other("no command");
-    };
-    if let Err(error) = prctl::set_pdeathsig(Signal::SIGKILL) {
-        return error.into();
-    }
-    if Some(getppid().as_raw().to_string().as_str()) != parent.to_str() {
-        return io::Error::other("the supervisor has exited");
-    }
-    let error = Command::new(program).args(arguments).exec();
-    let message = format!("cannot start {}: {error}\n", program.to_string_lossy());
+    let error = exec(line);
+    let message = format!("{error}\n");
     let three = std::fs::OpenOptions::new().write(true).open("/dev/fd/3");
     if three.and_then(|mut three| three.write_all(&[NOT_STARTED, message.as_bytes()].concat())).is_ok() {
         // Exit silently, because `gossipctl work` prints the error.

@@ -25,14 +25,7 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const SILENT_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
-    let args = &worker.args;
-    if args.batch.is_some() || args.tries.is_some() || args.max_failures.is_some() {
-        return Err(Failure::Usage(format!(
-            "--batch, --tries and --max-failures need a job from `run create --lines`, `--ids`, `--dates` or `--uuids`, \
-             but {} has shards from `shard register`",
-            worker.run()
-        )));
-    }
+    worker.reject_job_flags("has shards from `shard register`")?;
     // The number of consecutive commands that ended without progress.
     let failures = Cell::new(0);
     let busy = Cell::new(0);
@@ -64,7 +57,7 @@ async fn process(worker: &Worker, guard: &LeaseGuard, failures: &Cell<u32>) -> R
     failures.set(if has_moved { 1 } else { failures.get().saturating_add(1) });
     match ended {
         Ended::Abandoned => log("left", "the lease may have been lost; another worker will continue"),
-        Ended::Stopped | Ended::MustRestart | Ended::Exited { cause: Cause::ExitCode(TRY_LATER), .. } => {
+        Ended::Stopped | Ended::Exited { cause: Cause::ExitCode(TRY_LATER), .. } => {
             release(worker, guard).await;
         }
         Ended::NotStarted(message) => {

@@ -15,6 +15,11 @@ const RELEASE_TIME: Duration = Duration::from_secs(10);
 /// The signals that stop a worker.
 pub(super) const SIGNALS: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGHUP];
 
+/// [`SIGNALS`], but without SIGHUP under `nohup`.
+pub(super) fn stop_signals() -> impl Iterator<Item = Signal> {
+    SIGNALS.into_iter().filter(|signal| *signal != Signal::SIGHUP || !is_ignored(*signal as i32))
+}
+
 #[derive(Debug)]
 pub(super) struct Shutdown {
     stopping: watch::Sender<bool>,
@@ -25,8 +30,7 @@ pub(super) struct Shutdown {
 impl Shutdown {
     pub(super) fn new() -> io::Result<Shutdown> {
         let shutdown = Shutdown { stopping: watch::Sender::new(false), signal: watch::Sender::new(None) };
-        // Keep ignoring SIGHUP under `nohup`.
-        for signal in SIGNALS.into_iter().filter(|signal| *signal != Signal::SIGHUP || !is_ignored(*signal as i32)) {
+        for signal in stop_signals() {
             let mut stream = unix::signal(SignalKind::from_raw(signal as i32))?;
             let stopping = shutdown.stopping.clone();
             let latest = shutdown.signal.clone();

@@ -29,7 +29,7 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn new(client: Client, json: bool, args: Work, shutdown: Shutdown) -> Worker {
-        let name = args.worker.clone().filter(|name| !name.is_empty()).unwrap_or_else(default_name);
+        let name = name(args.worker.as_deref());
         Worker { client, name, args, shutdown, json }
     }
 
@@ -37,23 +37,27 @@ impl Worker {
         &self.args.run
     }
 
-    pub(super) fn notice(&self) -> Duration {
-        (self.args.lease / 5).min(MAX_NOTICE)
-    }
-
-    fn lease_options(&self) -> LeaseOptions {
-        LeaseOptions { notice: Some(self.notice()), ..LeaseOptions::lease(self.args.lease) }
+    /// `kind` says what the run is instead of a job.
+    pub(super) fn reject_job_flags(&self, kind: &str) -> Result<(), Failure> {
+        if self.args.batch.is_none() && self.args.tries.is_none() && self.args.max_failures.is_none() {
+            return Ok(());
+        }
+        Err(Failure::Usage(format!(
+            "--batch, --tries and --max-failures need a job from `run create --lines`, `--ids`, `--dates` or `--uuids`, \
+             but {} {kind}",
+            self.run()
+        )))
     }
 
     /// Waits for a free shard. Returns `None` when the run has ended or the worker is stopping.
     pub(super) async fn claim(&self) -> Result<Option<LeaseGuard>, Error> {
-        let claim = LeaseGuard::next(&self.client, self.run(), &self.name, self.lease_options());
+        let claim = LeaseGuard::next(&self.client, self.run(), &self.name, lease_options(self.args.lease));
         self.shutdown.unless_stopping(claim).await.unwrap_or(Ok(None))
     }
 
     /// Acquires this shard if it is free.
     pub(super) async fn try_acquire(&self, shard: &str) -> Option<LeaseGuard> {
-        LeaseGuard::acquire(&self.client, self.run(), shard, &self.name, self.lease_options()).await.ok()
+        LeaseGuard::acquire(&self.client, self.run(), shard, &self.name, lease_options(self.args.lease)).await.ok()
     }
 
     /// Checks that the run's job definition, or its absence, is unchanged since this worker started. The run may have
@@ -95,7 +99,7 @@ impl Worker {
             self.shutdown.drain();
             outcome
         };
-        join_all((0..self.args.jobs).map(slot)).await.into_iter().collect()
+        join_all((0..self.args.slots()).map(slot)).await.into_iter().collect()
     }
 
     /// Writes one line to stderr, because stdout belongs to the command. A blocked reader does not stop the work.
@@ -111,6 +115,19 @@ pub(super) fn warn(text: &str) {
 /// The delay after this many failures in a row: `first`, doubled each time, up to 30 s.
 pub(super) fn backoff(first: Duration, failures: u32) -> Duration {
     first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(Duration::from_secs(30))
+}
+
+pub(super) fn notice(lease: Duration) -> Duration {
+    (lease / 5).min(MAX_NOTICE)
+}
+
+pub(super) fn lease_options(lease: Duration) -> LeaseOptions {
+    LeaseOptions { notice: Some(notice(lease)), ..LeaseOptions::lease(lease) }
+}
+
+/// The value of `--worker`, or its default.
+pub(super) fn name(flag: Option<&str>) -> String {
+    flag.filter(|name| !name.is_empty()).map_or_else(default_name, String::from)
 }
 
 fn default_name() -> String {

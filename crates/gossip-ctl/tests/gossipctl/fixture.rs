@@ -1,5 +1,6 @@
 //! A node and a directory in which shell scripts run as workers.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -39,10 +40,19 @@ impl Fixture {
 
     /// `gossipctl ARGUMENTS`, in the directory.
     pub(super) fn command(&self, arguments: &str) -> Command {
-        let program = gossip_programs::path("gossipctl");
-        let path = format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap());
+        self.program(gossip_programs::path("gossipctl"), arguments.split_whitespace())
+    }
+
+    /// `sh -c SCRIPT`, in the directory.
+    pub(super) fn shell(&self, script: &str) -> Command {
+        self.program("sh", ["-c", script])
+    }
+
+    fn program<'a>(&self, program: impl AsRef<OsStr>, arguments: impl IntoIterator<Item = &'a str>) -> Command {
+        let gossipctl = gossip_programs::path("gossipctl");
+        let path = format!("{}:{}", gossipctl.parent().unwrap().display(), std::env::var("PATH").unwrap());
         let mut command = Command::new(program);
-        command.args(arguments.split_whitespace()).current_dir(self.folder.path());
+        command.args(arguments).current_dir(self.folder.path());
         command.env("GOSSIP_ENDPOINTS", &self.node.address).env("PATH", path).env_remove("GOSSIP_WORKER");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -92,6 +102,12 @@ pub(super) fn runs(pid: Pid) -> bool {
 
 pub(super) fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id().cast_signed()), signal).unwrap();
+}
+
+pub(super) fn sorted_numbers(text: &str) -> Vec<u32> {
+    let mut numbers: Vec<u32> = text.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
 }
 
 pub(super) fn texts(output: &Output) -> (String, String) {

@@ -3,18 +3,12 @@
 use gossip_client::{Client, Finish, LeaseGuard, LeaseOptions, Options};
 use serde_json::{Value, json};
 
-use super::fixture::{Fixture, expect_exit, runs, until};
+use super::fixture::{Fixture, expect_exit, runs, sorted_numbers, until};
 
 fn failed(fixture: &Fixture, fields: &[&str]) -> Value {
     let listed = fixture.node.json("run failed r");
     let select = |item: &Value| fields.iter().map(|field| item[field].clone()).collect::<Value>();
     listed["failed"].as_array().unwrap().iter().map(select).collect()
-}
-
-fn sorted_numbers(text: &str) -> Vec<u32> {
-    let mut numbers: Vec<u32> = text.lines().map(|line| line.parse().unwrap()).collect();
-    numbers.sort_unstable();
-    numbers
 }
 
 #[test]

@@ -5,10 +5,14 @@
 mod fixture;
 mod job_failures;
 mod jobs;
+mod locks;
+mod pools;
+mod quotas;
 mod work;
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
@@ -61,7 +65,24 @@ impl Node {
         let out = BufReader::new(process.stdout.take().unwrap());
         let lines = out.lines().map(|line| line.unwrap());
         let address = lines.filter_map(|line| Some(line.split_once("GOSSIP_ENDPOINTS=")?.1.to_string())).next();
-        Node { process, address: address.expect("the node says where it serves") }
+        let node = Node { process, address: address.expect("the node says where it serves") };
+        // A new cluster starts at level 0.
+        fixture::until("the level has risen", || node.json("status")["nodes"][0]["level"] != json!(0));
+        node
+    }
+
+    /// A node that keeps its cluster at an older level.
+    fn at_level(level: u32, data: &Path) -> Node {
+        let address = gossip_programs::free_address().to_string();
+        let process = Command::new(gossip_programs::path("gossip-worker"))
+            .args(["--id", "n1", "--listen", &address, "--peers", &format!("n1={address}"), "--log", "warn"])
+            .args(["--hold-level", &level.to_string(), "--data"])
+            .arg(data)
+            .spawn()
+            .unwrap();
+        let node = Node { process, address };
+        fixture::until("it serves", || node.ctl("run list").code == 0);
+        node
     }
 
     fn ctl(&self, line: &str) -> Ended {

@@ -118,7 +118,7 @@ impl BatchRun<'_, '_> {
             if has_evidence && tries >= cx.tries {
                 return Ok(BatchResult::Failed(position, failure));
             }
-            let saved_tries = u32::from(cx.health.saves_last_try(cx.worker.args.jobs));
+            let saved_tries = u32::from(cx.health.saves_last_try(cx.worker.args.slots()));
             if !has_evidence && tries + saved_tries >= cx.tries {
                 return Ok(BatchResult::Deferred(position, failure));
             }

@@ -5,6 +5,7 @@ use gossip_common::job::ShardState;
 
 use super::context::Context;
 use crate::job;
+use crate::job::unsplit::Unsplit;
 
 /// After this many deferred items in a row, the worker continues at a random position.
 const PROBE_AFTER: u32 = 2;
@@ -29,9 +30,14 @@ pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Opti
 /// better evidence of a broken machine.
 async fn probe(cx: &Context<'_>) -> Option<LeaseGuard> {
     let (free, _) = active_shards(cx).await?;
-    let untried =
-        free.iter().map(|free| &free.shard).filter(|shard| job::state(shard.cursor.as_ref()).failure.is_none());
-    let untried: Vec<_> = untried.filter_map(|shard| Some((shard, job::remaining(&cx.job, shard)?))).collect();
+    let untried = free.iter().filter_map(|free| {
+        let cursor = free.shard.cursor.as_ref();
+        let items = job::remaining(&cx.job, &free.shard)?;
+        let has_failures =
+            job::state(cursor).failure.is_some() || Unsplit::of(cursor, items.clone()).todo.first() != Some(&items);
+        (!has_failures).then_some((&free.shard, items))
+    });
+    let untried: Vec<_> = untried.collect();
     let total: u64 = untried.iter().map(|(_, items)| items.end.saturating_sub(items.start)).sum();
     let mut offset = fastrand::u64(..total.max(1));
     let (shard, items) = untried.into_iter().find(|(_, items)| {

@@ -4,11 +4,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use gossip_client::{Consistency, Cursor, Error, Finish, LeaseGuard, with_place};
-use gossip_common::job::{Running, ShardState};
+use gossip_common::job::{ItemFailure, Running, ShardState};
 use tokio::time::Instant;
 
 use super::context::Context;
 use crate::failure::Failure;
+use crate::job::unsplit::Unsplit;
+use crate::show::printable;
 
 /// Items that finish faster than this share a checkpoint.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,6 +43,9 @@ pub(super) struct ShardLease<'a> {
     /// The failure history of the item at `first`, where the granted lease resumes.
     pub(super) history: ShardState,
     first: u64,
+    unfinished: Unsplit,
+    /// Whether the items to run are one range that extends to the end of the shard. Only then may it be split.
+    pub(super) is_contiguous: bool,
     /// The items of the last checkpoint, and its time.
     saved: Option<(Range<u64>, Instant)>,
     /// Set after a crash. Every item then gets a checkpoint before it starts, so that the next crash can be attributed
@@ -53,8 +58,25 @@ pub(super) struct ShardLease<'a> {
 }
 
 impl<'a> ShardLease<'a> {
-    pub(super) fn new(cx: &'a Context<'a>, guard: &'a LeaseGuard, first: u64, history: ShardState) -> Self {
-        ShardLease { cx, guard, is_exact: history.crashes > 0, history, first, saved: None, fence: None }
+    pub(super) fn new(
+        cx: &'a Context<'a>,
+        guard: &'a LeaseGuard,
+        first: u64,
+        history: ShardState,
+        unfinished: Unsplit,
+    ) -> Self {
+        let is_contiguous = matches!(&unfinished.todo[..], [items] if cx.job.key(items.end) == guard.range().end);
+        ShardLease {
+            cx,
+            guard,
+            is_contiguous,
+            is_exact: history.crashes > 0,
+            history,
+            first,
+            unfinished,
+            saved: None,
+            fence: None,
+        }
     }
 
     /// The stored history of the item at `position`.
@@ -87,13 +109,30 @@ impl<'a> ShardLease<'a> {
         Ok(())
     }
 
-    async fn save(&self, position: u64, state: &ShardState) -> Result<(), Abort> {
+    /// Records that the items before `position` have run. `state` is the history of the next one.
+    pub(super) async fn save(&self, position: u64, state: &ShardState) -> Result<(), Abort> {
         self.cx.output.sync().await.map_err(output_failed)?;
-        let cursor = Cursor { key: self.cx.job.key(position), token: state.encode() };
+        let mut unfinished = self.unfinished.clone();
+        unfinished.limit_to(&(position..u64::MAX));
+        // The cursor's key alone describes a shard whose unfinished items are all at its end.
+        let is_plain = unfinished.failed.is_empty() && self.is_contiguous;
+        let cursor = Cursor {
+            key: self.cx.job.key(unfinished.first().unwrap_or(position)),
+            token: if is_plain { state.encode() } else { unfinished.encode(state) },
+        };
         if self.cx.worker.checkpoint(self.guard, cursor).await? { Ok(()) } else { Err(Abort::LeaseLost) }
     }
 
-    pub(super) async fn complete(&self) -> Result<(), Abort> {
+    /// Records that the items before `position` have run. If none are left to run, it completes the shard, or parks it with
+    /// its failed items.
+    pub(super) async fn end_at(&mut self, position: u64) -> Result<(), Abort> {
+        self.unfinished.limit_to(&(position..u64::MAX));
+        if !self.unfinished.todo.is_empty() {
+            return self.stop_at(position).await;
+        }
+        if let Some((_, failure)) = self.unfinished.failed.first() {
+            return self.park(position, failure.clone()).await;
+        }
         self.cx.output.sync().await.map_err(output_failed)?;
         self.finish(Finish::Complete).await
     }
@@ -103,24 +142,56 @@ impl<'a> ShardLease<'a> {
         self.save(position, &self.history_of(position)).await
     }
 
-    /// Reduces the shard's remaining items to `items`, and stores their history. The items after them move to a new shard.
-    pub(super) async fn isolate(&self, items: &Range<u64>, state: &ShardState) -> Result<(), Abort> {
-        let end = self.cx.job.key(items.end);
-        if end != self.guard.range().end && !self.guard.split_off(end.clone()).await? {
+    /// Moves the items after `items` to a new shard, unless a quota forbids it. Returns whether the shard now ends with
+    /// `items`.
+    pub(super) async fn split_after(&mut self, items: &Range<u64>) -> Result<bool, Abort> {
+        let job = &self.cx.job;
+        let cut = job.key(items.end);
+        let end = if cut == self.guard.range().end || (self.is_contiguous && self.guard.split_off(cut.clone()).await?) {
+            cut.clone()
+        } else {
             // An earlier split may already have cut the shard at that position.
             let client = &self.cx.worker.client;
-            let shard =
-                client.get_shard(self.guard.run(), &self.guard.lease().shard, Consistency::Linearizable).await?;
-            if shard.value.range.end != end {
-                let message =
-                    "cannot park a failed item, because its shard cannot be split; check the tenant's shard quota";
-                return Err(Abort::Fatal(Failure::rejected("LIMIT_EXCEEDED", message.into())));
-            }
-        }
-        self.save(items.start, state).await
+            let shard = client.get_shard(self.guard.run(), &self.guard.lease().shard, Consistency::Linearizable);
+            shard.await?.value.range.end
+        };
+        self.unfinished.limit_to(&(items.start..job.position(&end).unwrap_or(u64::MAX)));
+        Ok(end == cut)
     }
 
-    pub(super) async fn finish(&self, how: Finish) -> Result<(), Abort> {
+    /// Records that `items` have failed, and parks the shard if it has nothing else to run.
+    pub(super) async fn set_aside(&mut self, items: &Range<u64>, failure: ItemFailure) -> Result<(), Abort> {
+        let is_last = self.split_after(items).await?;
+        if is_last && self.unfinished.failed.is_empty() {
+            return self.park(items.start, failure).await;
+        }
+        if !is_last && self.unfinished.is_full() {
+            self.stop_at(items.start).await?;
+            let message = "too many items of one shard have failed while a quota kept it from being split. \
+                           See `gossipctl quota`, delete ended runs or raise the quota, and start the worker again";
+            return Err(Abort::Fatal(Failure::rejected("LIMIT_EXCEEDED", message.into())));
+        }
+        self.unfinished.add_failure(items.clone(), failure);
+        self.end_at(items.end).await
+    }
+
+    /// Makes the shard's failed items run again, because this machine may have been at fault.
+    pub(super) async fn retry_failed(&mut self) -> Result<(), Abort> {
+        if self.unfinished.failed.is_empty() {
+            return Ok(());
+        }
+        self.unfinished.retry();
+        self.is_contiguous = false;
+        self.save(0, &ShardState::default()).await
+    }
+
+    async fn park(&self, position: u64, failure: ItemFailure) -> Result<(), Abort> {
+        let reason = printable(&failure.to_string());
+        self.save(position, &ShardState { failure: Some(failure), ..ShardState::default() }).await?;
+        self.finish(Finish::Park(reason)).await
+    }
+
+    async fn finish(&self, how: Finish) -> Result<(), Abort> {
         if self.guard.finish(how).await? { Ok(()) } else { Err(Abort::LeaseLost) }
     }
 }

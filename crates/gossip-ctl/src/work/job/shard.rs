@@ -18,6 +18,7 @@ use super::runner::Runner;
 use crate::failure::Failure;
 use crate::job;
 use crate::job::blocks::Block;
+use crate::job::unsplit::Unsplit;
 use crate::show::{self, printable};
 
 /// After this many worker crashes, an item runs with no other command in parallel. This ensures that an item is never
@@ -37,7 +38,7 @@ pub(super) enum Next {
 }
 
 pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut Runner) -> Result<Next, Abort> {
-    let Some((positions, items)) = open(cx, guard) else {
+    let Some((positions, items, unfinished)) = open(cx, guard) else {
         let reason = "the shard's range, cursor or metadata was changed by hand, and does not match this job";
         guard.finish(Finish::Park(reason.into())).await?;
         return Ok(Next::Claim);
@@ -46,14 +47,14 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
     // If this process was the last holder, it did not crash; it only lost its lease.
     let crashed = history.running.take().filter(|running| running.process != cx.process);
     history.crashes = history.crashes.saturating_add(u32::from(crashed.is_some()));
-    let mut lease = ShardLease::new(cx, guard, positions.start, history);
+    let mut lease = ShardLease::new(cx, guard, positions.start, history, unfinished);
     let crashes = lease.history.crashes;
     if let Some(running) = crashed.filter(|_| crashes >= cx.tries.max(EXCLUSIVE_AFTER + 1)) {
         let batch = positions.start..positions.start.saturating_add(running.items.max(1)).min(positions.end);
         let item = items.name(&batch);
         let failure =
             ItemFailure { item, worker: running.worker, tries: crashes, cause: Cause::WorkerDied, stderr: Vec::new() };
-        return set_aside(cx, &lease, &batch, failure).await;
+        return set_aside(cx, &mut lease, &batch, failure).await;
     }
     if let Some(time) = offer_time(cx, guard, &lease.history).await {
         return Ok(Next::Wait(time));
@@ -61,10 +62,13 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
 
     let is_exclusive = crashes >= EXCLUSIVE_AFTER;
     let _exclusive = if is_exclusive { Some(cx.running.write().await) } else { None };
-    let backlog = Backlog::new(positions, cx.batch);
+    let backlog = Backlog::new(positions.clone(), cx.batch);
+    let can_split = lease.is_contiguous;
     let mut run = BatchRun { cx, items: &items, lease: &mut lease, runner, is_exclusive };
     let share = async {
-        backlog.share(guard, |position| cx.split_key(position)).await;
+        if can_split {
+            backlog.share(guard, |position| cx.split_key(position)).await;
+        }
         // The command must exit before the lease is released. The next batch or checkpoint reports the error.
         pending().await
     };
@@ -74,22 +78,29 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
         never = share => never,
     };
     match result {
-        BatchResult::Done => lease.complete().await.map(|()| next),
+        BatchResult::Done => lease.end_at(positions.end).await.map(|()| next),
         BatchResult::Interrupted(position) => lease.stop_at(position).await.map(|()| next),
-        BatchResult::Failed(position, failure) => set_aside(cx, &lease, &(position..position + 1), failure).await,
-        BatchResult::Deferred(position, failure) => defer(cx, &lease, position, failure).await,
+        BatchResult::Failed(position, failure) => set_aside(cx, &mut lease, &(position..position + 1), failure).await,
+        BatchResult::Deferred(position, failure) => defer(cx, &mut lease, position, failure).await,
     }
 }
 
-fn open(cx: &Context<'_>, guard: &LeaseGuard) -> Option<(Range<u64>, Items)> {
+/// Returns the positions to run now, their values, and all unfinished items of the shard.
+fn open(cx: &Context<'_>, guard: &LeaseGuard) -> Option<(Range<u64>, Items, Unsplit)> {
     let grant = guard.grant();
     let cursor = grant.cursor.as_ref().map(|cursor| &cursor.key[..]);
-    let positions = cx.job.remaining(&grant.range.start, &grant.range.end, cursor).filter(|items| !items.is_empty())?;
+    let remaining = cx.job.remaining(&grant.range.start, &grant.range.end, cursor)?;
+    let mut unfinished = Unsplit::of(grant.cursor.as_ref(), remaining);
+    if unfinished.todo.is_empty() {
+        // `run retry` has unparked the shard.
+        unfinished.retry();
+    }
+    let positions = unfinished.todo.first()?.clone();
     let items = match cx.sequence {
         Some(sequence) => Items::Sequence(sequence),
         None => Items::Lines(Block::unpack(&grant.metadata, &positions)?),
     };
-    Some((positions, items))
+    Some((positions, items, unfinished))
 }
 
 /// If this worker has deferred the item and no command has succeeded since, returns how long to leave the item to other
@@ -135,19 +146,23 @@ async fn run_batches(run: &mut BatchRun<'_, '_>, backlog: &Backlog) -> Result<(B
 
 async fn set_aside(
     cx: &Context<'_>,
-    lease: &ShardLease<'_>,
+    lease: &mut ShardLease<'_>,
     items: &Range<u64>,
     failure: ItemFailure,
 ) -> Result<Next, Abort> {
     let reason = printable(&failure.to_string());
     let json = json!({ "item": failure.item, "end": "parked", "reason": reason });
-    lease.isolate(items, &ShardState { failure: Some(failure), ..ShardState::default() }).await?;
-    lease.finish(Finish::Park(reason.clone())).await?;
+    lease.set_aside(items, failure).await?;
     cx.worker.log(&show::done(format!("set aside {reason}"), json));
     Ok(Next::Claim)
 }
 
-async fn defer(cx: &Context<'_>, lease: &ShardLease<'_>, position: u64, failure: ItemFailure) -> Result<Next, Abort> {
+async fn defer(
+    cx: &Context<'_>,
+    lease: &mut ShardLease<'_>,
+    position: u64,
+    failure: ItemFailure,
+) -> Result<Next, Abort> {
     let last_failure = printable(&failure.to_string());
     let mut state = lease.history_of(position);
     state.failure = Some(failure);
@@ -157,12 +172,15 @@ async fn defer(cx: &Context<'_>, lease: &ShardLease<'_>, position: u64, failure:
         successes: cx.health.successes(),
         started: cx.health.started(),
     });
-    lease.isolate(&(position..position + 1), &state).await?;
+    // At a full quota, the items after this one are deferred with it.
+    lease.split_after(&(position..position + 1)).await?;
+    lease.save(position, &state).await?;
     let done_shards = claim::done_shards(cx).await;
     cx.health.record_deferral(&lease.guard.lease().shard, done_shards);
     if !cx.health.is_failing(cx.worker.args.max_failures) {
         return Ok(Next::Claim);
     }
+    lease.retry_failed().await?;
     Err(Abort::Fatal(Failure::WorkerFailing(format!(
         "{} failed in a row, so this worker stops and releases them to other workers. Last failure: {last_failure}\n\
          If the items are at fault and not this machine, run it with --max-failures 0",

@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
 use nix::errno::Errno;
+use nix::unistd::Pid;
 
 use crate::work::messages::{Event, Invocation, Request};
 use crate::work::{environment, process_tree};
@@ -20,7 +21,7 @@ pub(in crate::work) fn supervise() -> io::Result<()> {
             // Any other request is for a command that has already exited.
             let Request::Run(invocation, deadline) = request else { continue };
             let event = match spawn(&invocation) {
-                Ok(child) => match monitor.watch(&child, deadline).await {
+                Ok(child) => match monitor.watch(Pid::from_raw(child.id().cast_signed()), deadline).await {
                     Some((cause, expired)) => Event::Ended { cause, last_line: None, expired },
                     None => break,
                 },

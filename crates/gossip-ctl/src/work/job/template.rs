@@ -1,4 +1,4 @@
-//! Fills the placeholders `{}`, `{from}` and `{to}` in a job's command.
+//! Fills the placeholders `{}`, `{from}` and `{to}` in the command of a job or a pool.
 
 use std::ffi::OsString;
 use std::ops::Range;
@@ -29,7 +29,7 @@ enum Token {
 const PLACEHOLDERS: [(&[u8], Token); 3] = [(b"{}", Token::Item), (b"{from}", Token::From), (b"{to}", Token::To)];
 
 #[derive(Debug)]
-pub(super) struct Template {
+pub(in crate::work) struct Template {
     words: Vec<Vec<Token>>,
     /// The index of the argument that a shell will run as a script.
     script: Option<usize>,
@@ -41,7 +41,7 @@ pub(super) struct Template {
 
 impl Template {
     /// Rejects a command that would silently leave out items.
-    pub(super) fn new(command: &[OsString], kind: Kind, batch: u64) -> Result<Template, String> {
+    pub(in crate::work) fn new(command: &[OsString], kind: Kind, batch: u64) -> Result<Template, String> {
         if let Some(placeholder) = unsupported_placeholder(command) {
             return Err(format!(
                 "{placeholder} is not supported; the placeholders are {{}}, {{from}} and {{to}}. \
@@ -98,7 +98,7 @@ impl Template {
     }
 
     /// Whether the program name contains a placeholder, so that it depends on the item.
-    pub(super) fn has_variable_program(&self) -> bool {
+    pub(in crate::work) fn has_variable_program(&self) -> bool {
         self.words.iter().take(1).flatten().any(|token| !matches!(token, Token::Text(_)))
     }
 
@@ -107,14 +107,28 @@ impl Template {
         &self,
         items: &Items,
         positions: &Range<u64>,
+        variables: Variables,
+    ) -> Result<Invocation, String> {
+        self.fill(|position| items.value(position), positions, variables)
+    }
+
+    /// Like [`Template::expand`], for one item of a pool.
+    pub(in crate::work) fn expand_item(&self, item: &[u8], variables: Variables) -> Result<Invocation, String> {
+        self.fill(|_| OsString::from_vec(item.to_vec()), &(0..1), variables)
+    }
+
+    fn fill(
+        &self,
+        value: impl Fn(u64) -> OsString,
+        positions: &Range<u64>,
         mut variables: Variables,
     ) -> Result<Invocation, String> {
-        let first = items.value(positions.start);
-        let end = (self.kind != Kind::Lines).then(|| items.value(positions.end));
+        let first = value(positions.start);
+        let end = (self.kind != Kind::Lines).then(|| value(positions.end));
         let mut command = Vec::new();
         for (index, word) in self.words.iter().enumerate() {
             if word[..] == [Token::Item] {
-                command.extend(positions.clone().map(|position| items.value(position)));
+                command.extend(positions.clone().map(&value));
                 continue;
             }
             let mut bytes = Vec::new();
