@@ -3,6 +3,7 @@
 //! Each part has its own tenant, so unrecorded calls cannot affect the runs that the history records.
 
 mod backups;
+pub mod flood;
 mod guards;
 mod overtaking;
 pub mod restore;
@@ -88,11 +89,8 @@ impl SideLoad {
 
     /// Waits for the tasks, and runs the final checks with `client` if the cluster is available. Returns the violations and the
     /// harness errors.
-    pub async fn finish(mut self, client: Option<&Client>) -> (Vec<String>, Vec<String>) {
-        let mut errors = Vec::new();
-        while let Some(ended) = self.tasks.join_next().await {
-            errors.extend(ended.unwrap_or_else(|panic| Err(panic.into())).err());
-        }
+    pub async fn finish(self, client: Option<&Client>) -> (Vec<String>, Vec<String>) {
+        let mut errors = join_all(self.tasks).await;
         if let Some(client) = client {
             errors.extend(self.guards.check_runs(client).await.err());
         }
@@ -100,13 +98,23 @@ impl SideLoad {
     }
 }
 
+/// Waits for the tasks, and returns their errors and panics.
+async fn join_all(mut tasks: JoinSet<anyhow::Result<()>>) -> Vec<anyhow::Error> {
+    let mut errors = Vec::new();
+    while let Some(ended) = tasks.join_next().await {
+        errors.extend(ended.unwrap_or_else(|panic| Err(panic.into())).err());
+    }
+    errors
+}
+
 async fn until_over(
     mut over: watch::Receiver<bool>,
     task: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     tokio::select! {
-        result = task => result,
+        biased;
         _ = over.wait_for(|over| *over) => Ok(()),
+        result = task => result,
     }
 }
 

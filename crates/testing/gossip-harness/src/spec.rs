@@ -49,12 +49,16 @@ pub struct Spec {
     pub old_bin: Option<PathBuf>,
     /// Whether nodes and clients use TLS.
     pub tls: bool,
+    /// The number of callers with which a tenant at its quota floods the cluster.
+    pub flood: Option<usize>,
     /// The folder for the results.
     pub store: PathBuf,
 }
 
 /// The minimum and maximum of `--rate`.
 const RATES: (f64, f64) = (0.01, 1_000_000.0);
+/// The maximum of `--flood`.
+const MAX_FLOOD: usize = 50_000;
 /// The maximum of `--time-limit`.
 pub const MAX_TIME_LIMIT_S: u64 = 7 * 24 * 3600;
 
@@ -187,6 +191,14 @@ impl Spec {
                 return Err(format!("--tls: --old-bin {} does not support TLS", old_bin.display()));
             }
         }
+        if let Some(callers) = self.flood {
+            if !(1..=MAX_FLOOD).contains(&callers) {
+                return Err(format!("--flood {callers}: must be from 1 to {MAX_FLOOD}"));
+            }
+            if self.old_bin.is_some() {
+                return Err("--flood: cannot be used with --old-bin, because quotas need every node upgraded".into());
+            }
+        }
         if self.planner.overlap && self.planner.version_for(self.nemesis) == Some(1) {
             return Err("--overlap: needs --planner 2 or later if the list includes combined".into());
         }
@@ -273,6 +285,9 @@ impl Spec {
         }
         if self.tls {
             line += " --tls";
+        }
+        if let Some(callers) = self.flood {
+            line += &format!(" --flood {callers}");
         }
         line
     }

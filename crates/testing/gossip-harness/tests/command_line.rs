@@ -41,6 +41,9 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         (&["analyze", "/nonexistent"], "/nonexistent"),
         (&["serve", "--store", "/nonexistent"], "/nonexistent"),
         (&["test", "--faults", "99"], "--faults 99"),
+        (&["test", "--flood", "0"], "--flood 0"),
+        (&["test", "--flood", "1000000"], "--flood 1000000"),
+        (&["test", "--flood", "8", "--nemesis", "upgrade", "--old-bin", "/bin/true"], "--flood: cannot"),
         (&["test", "--repeat", "0"], "--repeat"),
         (&["test", "--repeat", "2", "--test-count", "2"], "--test-count"),
         (&["mutants", "--tries", "0"], "--tries"),
@@ -246,6 +249,20 @@ fn repeat_runs_one_seed_and_counts_its_failures() {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert_eq!(printed.matches("--test-seed 7 ").count(), 3, "{printed}");
     assert!(printed.ends_with("Seed 7: 3 of 3 runs failed, 0 unknown\n"), "{printed}");
+}
+
+#[test]
+fn a_flood_is_in_the_reproduction_line_and_changes_no_schedule() {
+    let store = tempfile::tempdir().expect("a folder");
+    let worker = &stub_node(store.path(), "exit 101");
+    let stored = |more: &[&str]| {
+        verify(&[&["test", "--worker", worker, "--test-seed", "7"], more].concat(), store.path());
+        let read = |file| std::fs::read_to_string(store.path().join("latest").join(file)).expect(file);
+        let result: serde_json::Value = serde_json::from_str(&read("result.json")).expect("JSON");
+        (result["reproduction"].as_str().expect("a command").to_owned(), read("schedule.edn"))
+    };
+    let (command, schedule) = stored(&[]);
+    assert_eq!(stored(&["--flood", "8"]), (command + " --flood 8", schedule));
 }
 
 #[test]

@@ -96,6 +96,9 @@ pub struct CommonArgs {
     /// Use TLS, with certificates created for this run
     #[arg(long)]
     pub tls: bool,
+    /// Add a tenant that fills its byte quota, and floods the cluster with rejected requests from this many callers
+    #[arg(long, value_name = "CALLERS")]
+    pub flood: Option<usize>,
     /// The folder for the results
     #[arg(long, env = "GOSSIP_STORE", default_value = "store")]
     pub store: PathBuf,
@@ -145,6 +148,7 @@ impl CommonArgs {
             worker: self.worker.clone().or_else(|| LEGACY_WORKER.clone()),
             old_bin: self.old_bin.clone(),
             tls: self.tls,
+            flood: self.flood,
             store: self.store.clone(),
         };
         spec.check()?;

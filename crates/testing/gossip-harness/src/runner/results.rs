@@ -53,6 +53,8 @@ struct RunMetadata {
     #[serde(default)]
     tls: bool,
     #[serde(default)]
+    flood: Option<usize>,
+    #[serde(default)]
     reproduction: Option<String>,
     #[serde(default)]
     conditions: Conditions,
@@ -89,6 +91,7 @@ fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Ti
         worker: spec.worker.clone(),
         old_bin: spec.old_bin.clone(),
         tls: spec.tls,
+        flood: spec.flood,
         reproduction: Some(run.command.clone()),
         conditions: conditions.clone(),
         schedule_digest: run.digest.clone(),
@@ -136,6 +139,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         worker: note.worker,
         old_bin: note.old_bin,
         tls: note.tls,
+        flood: note.flood,
         store: folder.path().to_owned(),
     };
     let command = note.reproduction.unwrap_or_else(|| spec.command());
@@ -282,6 +286,7 @@ mod tests {
             worker: None,
             old_bin: None,
             tls: false,
+            flood: None,
             store: store.to_owned(),
         })
     }

@@ -22,6 +22,7 @@ use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
 use crate::scan::{self, Scanning};
 use crate::schedule::{Action, Schedule};
+use crate::side_load::flood::Flood;
 use crate::side_load::{self, SideLoad, restore};
 use crate::verdict::{GOSSIP_ROUND_NS, Steps};
 use crate::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
@@ -86,6 +87,8 @@ impl<'a> Stage<'a> {
             .map_err(anyhow::Error::msg)
             .context("registering the shards")?;
 
+        let limit = Duration::from_secs(spec.time_limit);
+        let flood = self.flood(&shared, limit).await?;
         let scanning = self.scanning(&shared)?;
         let mut load = Load::start(self.run, &shared, scanning)?;
         let side_load = SideLoad::start(&side_load::Context {
@@ -101,7 +104,6 @@ impl<'a> Stage<'a> {
         let jobs = JobTask::start(spec, &self.cluster, &self.recorder, &self.folder)?;
         let mut nemesis =
             Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
-        let limit = Duration::from_secs(spec.time_limit);
         let faults = async {
             nemesis.run(&mut self.cluster, begun, begun + limit + spec.max_extension()).await;
             tokio::time::sleep_until(begun + limit).await;
@@ -162,6 +164,9 @@ impl<'a> Stage<'a> {
         let (violations, errors) = side_load.finish(Some(closers[0].client()).filter(|_| serves)).await;
         self.diagnostics.system.extend(violations);
         self.diagnostics.harness.extend(errors);
+        if let Some(flood) = flood {
+            flood.finish(serves, &mut self.diagnostics).await;
+        }
         if serves && spec.workload.restores() && !*stop.borrow() {
             progress.print("restoring a second cluster from a backup");
             self.restore().await;
@@ -188,6 +193,14 @@ impl<'a> Stage<'a> {
                 }
             }
         }
+    }
+
+    /// Starts the flood, if the run has one. Its quota is full before the first fault.
+    async fn flood(&self, shared: &Shared, limit: Duration) -> Result<Option<Flood>> {
+        let Some(callers) = self.run.spec.flood else { return Ok(None) };
+        let endpoints: Vec<String> = shared.nodes.iter().map(|node| node.address.clone()).collect();
+        let flood = Flood::start(&endpoints, shared.tls.as_ref(), callers, limit, &shared.over.subscribe()).await;
+        flood.map(Some).context("filling the flooding tenant's quota")
     }
 
     /// Prepares the scanners, if the workload has any.

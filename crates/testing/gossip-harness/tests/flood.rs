@@ -1,0 +1,155 @@
+//! Tests of the checks of `--flood`. An operator interferes with a real node, so that it responds as a faulty one would.
+
+use std::path::Path;
+use std::time::Duration;
+
+use gossip_check::judge::Diagnostics;
+use gossip_client::{Amounts, Client, Consistency};
+use gossip_harness::cluster::{Cluster, Plan, Tuning};
+use gossip_harness::side_load::flood::{Flood, HELD, PAUSED, TENANT};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+const CALLERS: usize = 4;
+
+struct Node {
+    cluster: Cluster,
+    operator: Client,
+    over: watch::Sender<bool>,
+    _logs: tempfile::TempDir,
+}
+
+impl Node {
+    async fn start() -> Node {
+        let logs = tempfile::tempdir().expect("a folder");
+        let plan = Plan {
+            nodes: 1,
+            binary: Path::new(env!("CARGO_BIN_EXE_gossip-verify")).with_file_name("gossip-worker"),
+            older: None,
+            mutant: None,
+            tls: false,
+            records_syncs: false,
+            tuning: Tuning::draw(1),
+            backup: None,
+            logs: logs.path().to_owned(),
+        };
+        let cluster = Cluster::start(plan).await.expect("a node; `cargo test --workspace` builds gossip-worker");
+        let operator = cluster.client().expect("a client").for_tenant(TENANT);
+        Node { cluster, operator, over: watch::channel(false).0, _logs: logs }
+    }
+
+    async fn flood(&self) -> anyhow::Result<Flood> {
+        Flood::start(self.operator.endpoints(), None, CALLERS, Duration::from_secs(20), &self.over.subscribe()).await
+    }
+
+    async fn set_quota(&self, bytes: u64) {
+        let quota = Amounts { bytes: Some(bytes), shards: None, runs: None };
+        self.operator.set_quotas(self.operator.op_id(), Some(TENANT), quota, None).await.expect("quotas");
+    }
+
+    /// Waits until the holder has completed this many more shards. Each takes about as long as three calls of every caller.
+    async fn await_shards(&self, more: u64) {
+        let done = async || self.operator.get_run(HELD, Consistency::Stale).await.expect("a run").value.counts.done;
+        let wanted = done().await + more;
+        let wait = async {
+            while done().await < wanted {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), wait).await.expect("the holder completes shards");
+    }
+
+    async fn finish(mut self, flood: Flood) -> Diagnostics {
+        let mut diagnostics = Diagnostics::default();
+        self.over.send_replace(true);
+        flood.finish(true, &mut diagnostics).await;
+        self.cluster.stop().await;
+        diagnostics
+    }
+}
+
+#[track_caller]
+fn assert_has(lines: &[String], text: &str) {
+    assert!(lines.iter().any(|line| line.contains(text)), "no {text:?} in {lines:#?}");
+}
+
+#[tokio::test]
+async fn a_correct_node_passes() {
+    let node = Node::start().await;
+    let flood = node.flood().await.expect("a full quota");
+    node.await_shards(4).await;
+    let Diagnostics { system, harness, notes } = node.finish(flood).await;
+    assert_eq!((system, harness), (vec![], vec![]));
+    assert_has(&notes, "shards completed at the quota");
+}
+
+#[tokio::test]
+async fn data_that_is_added_beyond_the_quota_is_a_failure() {
+    let node = Node::start().await;
+    let flood = node.flood().await.expect("a full quota");
+    node.set_quota(1 << 20).await;
+    node.await_shards(4).await;
+    let failures = node.finish(flood).await.system;
+    assert_has(&failures, "a new run beyond the quota");
+    assert_has(&failures, "new shards beyond the quota");
+}
+
+#[tokio::test]
+async fn a_quota_that_is_lost_after_the_flood_is_a_failure() {
+    let node = Node::start().await;
+    node.over.send_replace(true);
+    let flood = node.flood().await.expect("a full quota");
+    node.set_quota(0).await;
+    assert_has(&node.finish(flood).await.system, "after the load, a run was created beyond the quota");
+}
+
+#[tokio::test]
+async fn a_rejected_holder_and_a_granted_claim_are_failures() {
+    let node = Node::start().await;
+    let flood = node.flood().await.expect("a full quota");
+    let operator = &node.operator;
+    operator.set_run_limit(operator.op_id(), PAUSED, None).await.expect("no limit");
+    node.await_shards(4).await;
+    operator.cancel_run(operator.op_id(), HELD, "").await.expect("cancelled");
+    // Nothing shows when the holder has seen the rejection.
+    sleep(Duration::from_secs(3)).await;
+    let failures = node.finish(flood).await.system;
+    assert_has(&failures, "at the quota, the holder's");
+    assert_has(&failures, "a claim in a paused run succeeded");
+}
+
+#[tokio::test]
+async fn a_deletion_that_makes_no_room_is_a_failure() {
+    let node = Node::start().await;
+    let flood = node.flood().await.expect("a full quota");
+    node.set_quota(1).await;
+    let failures = node.finish(flood).await.system;
+    assert_has(&failures, "no room was made: creating a run after a deletion: LIMIT_EXCEEDED");
+}
+
+#[tokio::test]
+async fn a_flood_that_did_not_run_cannot_pass() {
+    let node = Node::start().await;
+    node.over.send_replace(true);
+    let flood = node.flood().await.expect("a full quota");
+    let Diagnostics { system, harness, .. } = node.finish(flood).await;
+    assert_eq!(system, [""; 0]);
+    assert_has(&harness, "fewer claims or creations were rejected");
+    assert_has(&harness, "its holder completed no shard");
+}
+
+#[tokio::test]
+async fn a_rejection_below_the_quota_does_not_count_as_reaching_it() {
+    let mut node = Node::start().await;
+    let quota = || Amounts { bytes: None, shards: None, runs: Some(4) };
+    let limit_runs = async {
+        // This fails until the node has raised the cluster level.
+        while node.operator.set_quotas(node.operator.op_id(), Some(TENANT), quota(), None).await.is_err() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), limit_runs).await.expect("a quota of runs");
+    let error = node.flood().await.expect_err("too few runs to fill the quota").to_string();
+    assert!(error.starts_with("a run was rejected at "), "{error}");
+    node.cluster.stop().await;
+}
