@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 fn main() -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
-    writeln!(out, "project\tpath\tline\tstart\tend\t{}", model::Features::names().join("\t"))?;
+    writeln!(out, "project\tpath\tline\tstart\tend\tlowest\thighest\t{}", model::Features::names().join("\t"))?;
     for project in std::env::args_os().skip(1).map(PathBuf::from) {
         write_folder(&mut out, &project, &project)?;
     }
@@ -38,6 +38,7 @@ fn write_file(out: &mut impl Write, project: &Path, file: &Path) -> io::Result<(
         let start = text[line_start..sample.value.start].chars().count();
         let end = start + text[sample.value.clone()].chars().count();
         write!(out, "{}\t{path}\t{}\t{start}\t{end}", project.display(), line + 1)?;
+        write!(out, "\t{}\t{}", sample.bounds.0, sample.bounds.1)?;
         sample.features.values.iter().try_for_each(|value| write!(out, "\t{value}"))?;
         writeln!(out)?;
     }

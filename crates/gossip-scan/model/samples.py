@@ -8,8 +8,10 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-# The columns before the features: project, path, line, and the value's first and last column.
+# The first columns: project, path, line, and the value's first and last column.
 POSITION = 5
+# The lowest and the highest score follow, and then the features.
+FEATURES = POSITION + 2
 # CredData labels these as true, but they are not secrets by themselves. Training ignores them.
 NEUTRAL = {"UUID", "Nonce", "Salt", "AWS S3 Bucket", "Tencent WeChat API App ID"}
 SECRET_LABELS = {"true", "real", "synthetic secret"}
@@ -28,6 +30,7 @@ class Sample:
     line: int
     label: str
     features: list[float]
+    bounds: tuple[int, int]
     weight: float = 1.0
 
     @property
@@ -78,13 +81,15 @@ def model_labels() -> dict[str, str]:
 
 def feature_names(file: Path) -> list[str]:
     with file.open() as lines:
-        return next(lines).rstrip("\n").split("\t")[POSITION:]
+        return next(lines).rstrip("\n").split("\t")[FEATURES:]
 
 
 def read(file: Path, label: Callable[[Row], str]) -> Iterator[Sample]:
     for line in file.read_text().split("\n")[1:-1]:
         row = line.split("\t")
-        yield Sample(Path(row[0]).name, row[1], int(row[2]), label(row), [float(value) for value in row[POSITION:]])
+        features = [float(value) for value in row[FEATURES:]]
+        bounds = int(row[POSITION]), int(row[POSITION + 1])
+        yield Sample(Path(row[0]).name, row[1], int(row[2]), label(row), features, bounds)
 
 
 def balance(samples: Iterator[Sample]) -> list[Sample]:

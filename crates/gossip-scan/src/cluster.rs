@@ -37,6 +37,9 @@ pub struct ScanSpec {
     pub results: PathBuf,
     #[serde(flatten)]
     pub access: Access,
+    /// The file that the rules came from. As in a local scan, it is not scanned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules_file: Option<PathBuf>,
     pub exclude: Vec<String>,
     pub gitignore: bool,
     /// Skip lines that contain `gitleaks:allow`.
@@ -177,7 +180,7 @@ impl ScanSpec {
         if Address::parse(path).is_none() && fs::read_dir(path).map_err(failed(path.display()))?.next().is_none() {
             return Err(ClusterError::Empty(path.to_owned()));
         }
-        let options = Options {
+        let mut options = Options {
             exclude: self.exclude.clone(),
             gitignore: self.gitignore,
             results: Some(self.results.clone()),
@@ -185,6 +188,7 @@ impl ScanSpec {
             relative_names: true,
             ..Options::default()
         };
+        self.rules_file.iter().for_each(|file| options.own_files.add(file));
         source::open(path, &options).map_err(failed(path.display()))
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 
 /// The minimum model scores, in percent, for medium and high confidence.
 pub(crate) const MEDIUM_SCORE: u8 = 60;
-const HIGH_SCORE: u8 = 90;
+pub(crate) const HIGH_SCORE: u8 = 90;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]

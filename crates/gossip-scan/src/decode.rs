@@ -106,8 +106,21 @@ impl Decoded {
 }
 
 /// Finds the secrets that only decoding reveals. `plain` holds the hits that were found without decoding.
-pub(crate) fn scan(scanner: &mut Scanner<'_>, place: FileContext<'_>, part: &Part<'_>, plain: &[Hit]) -> Vec<Hit> {
+pub(crate) fn scan(
+    scanner: &mut Scanner<'_>,
+    place: FileContext<'_>,
+    part: &Part<'_>,
+    plain: &mut Vec<Hit>,
+) -> Vec<Hit> {
+    // In quoted-printable text, such a hit may be a fragment, or start with the `3D` of `=3D`. Its decoded form replaces it.
+    let is_quoted_printable = !plain.is_empty() && escapes::is_quoted_printable(part.text);
+    let has_escape = |hit: &mut Hit| {
+        is_quoted_printable && part.text.as_bytes()[hit.start..part.text.len().min(hit.end + 1)].contains(&b'=')
+    };
+    let undecoded: Vec<Hit> = plain.extract_if(.., has_escape).collect();
     let mut hits = scan_layer(scanner, place, part.text, part.utf16, None, plain, 1);
+    let replaced = Coverage::new(hits.iter());
+    plain.extend(undecoded.into_iter().filter(|hit| !replaced.overlaps(&hit.secret_range)));
     hits.retain(|hit| part.own.contains(&hit.start));
     hits.sort_by_key(|hit| hit.start);
     let mut lines = Lines::default();
@@ -123,7 +136,9 @@ pub(crate) fn scan(scanner: &mut Scanner<'_>, place: FileContext<'_>, part: &Par
 
 /// Whether the edits touch encoded text, and the file has a secret that only decoding reveals.
 pub(crate) fn may_add_secret(scanner: &mut Scanner<'_>, place: FileContext<'_>, edited: &Edited<'_>) -> bool {
-    let is_encoded = |lines: &str| !escapes::pieces(lines).is_empty() || runs::may_have_piece(lines.as_bytes());
+    let is_quoted_printable = escapes::is_quoted_printable(edited.text);
+    let is_encoded =
+        |lines: &str| !escapes::pieces(lines, is_quoted_printable).is_empty() || runs::may_have_piece(lines.as_bytes());
     // The adjacent lines are included, because an edit can join or split a wrapped block.
     edited.lines(1).into_iter().any(|range| is_encoded(&edited.text[range]))
         && !scan_layer(scanner, place, edited.text, None, None, &[], 1).is_empty()
@@ -148,7 +163,7 @@ fn scan_layer(
         (Kind::Runs, single),
         (Kind::Wide, wide),
         (Kind::Wide, narrow),
-        (Kind::Escapes, escapes::pieces(text)),
+        (Kind::Escapes, escapes::pieces(text, escapes::is_quoted_printable(text))),
     ] {
         // The lines of a wrapped block are kept or dropped together.
         let mut is_new = true;

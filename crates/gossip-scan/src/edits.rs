@@ -38,6 +38,7 @@ impl<'a> Edited<'a> {
         let is_plain = |content: &[u8]| {
             !archive::is_packed(content)
                 && memchr::memchr(0, content).is_none()
+                && !crate::text::has_cr_line_ends(content)
                 && encoding_rs::Encoding::for_bom(content).is_none()
         };
         let text = std::str::from_utf8(new).ok().filter(|_| is_plain(old) && is_plain(new))?;

@@ -3,6 +3,8 @@
 mod assigned;
 mod edited;
 mod lines;
+mod marks;
+mod names;
 mod overlap;
 mod tables;
 
@@ -10,19 +12,16 @@ pub(crate) use lines::Lines;
 pub(crate) use overlap::add_decoded;
 
 use crate::assignment::table::OpenTable;
-use crate::confidence::{Evidence, Reason};
+use crate::confidence::{Confidence, Evidence, Reason};
 use crate::keywords::{Keyword, Keywords};
-use crate::model::Kind;
-use crate::rules::{Assigned, Candidate, FileContext, Line, Pattern, Rule, Rules};
+use crate::model::{self, Kind};
+use crate::rules::{Assigned, Candidate, FileContext, Line, Pattern, Rule, Rules, Specificity};
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Findings on a line with this text are not reported.
-const ALLOW_MARK: &str = "gitleaks:allow";
 
 /// Compiled rules, shared by all threads.
 #[derive(Debug)]
@@ -54,6 +53,8 @@ pub struct Hit {
     /// The whole match.
     pub matched: String,
     pub evidence: Evidence,
+    /// The name that the secret is assigned to.
+    pub name: Option<Box<str>>,
     /// The byte range in the scanned text. For a decoded hit, the range of the encoded text.
     pub(crate) start: usize,
     pub(crate) end: usize,
@@ -67,6 +68,7 @@ struct Match {
     span: Span,
     /// `None` if the groups of the rule's regex determine the secret.
     secret: Option<Span>,
+    name: Option<String>,
     evidence: Evidence,
 }
 
@@ -164,6 +166,7 @@ impl Scanner<'_> {
                 secret: String::new(),
                 matched: format!("file detected: {path}"),
                 evidence: Evidence { confidence: rule.confidence, reason: Reason::FileName },
+                name: None,
                 start: 0,
                 end: 0,
                 secret_range: 0..0,
@@ -299,7 +302,7 @@ impl Scanner<'_> {
                     self.scratch.caches[number].get_or_insert_with(|| (regex.create_cache(), regex.create_captures()));
                 let Some(found) = regex.search_with(cache, &input) else { break };
                 if !found.is_empty() {
-                    let found = Match { span: found.span(), secret: None, evidence };
+                    let found = Match { span: found.span(), secret: None, name: None, evidence };
                     hits.extend(self.filter(number, place, part, found, lines));
                 }
                 let next = if found.is_empty() { found.end() + 1 } else { found.end() };
@@ -317,7 +320,7 @@ impl Scanner<'_> {
         number: usize,
         place: Option<FileContext<'_>>,
         part: &Part<'_>,
-        Match { span: found, secret, evidence }: Match,
+        Match { span: found, secret, name, mut evidence }: Match,
         lines: &mut Lines,
     ) -> Option<Hit> {
         let engine = self.engine;
@@ -329,10 +332,7 @@ impl Scanner<'_> {
         let span = Span { start: found.start, end: found.start + matched.len() };
         let line = lines.around(part.text, span);
         let line = Line { text: &part.text[line.range()], long: &lines.long };
-        if engine.obey_marks
-            && line.has(ALLOW_MARK, |line| line.contains(ALLOW_MARK))
-            && is_marked(part.text, span, line)
-        {
+        if engine.obey_marks && marks::is_on_line(part.text, span, line) {
             return None;
         }
         let secret = match secret {
@@ -357,6 +357,14 @@ impl Scanner<'_> {
         if engine.rules.allowlists.iter().chain(&rule.allowlists).any(|list| list.allows(candidate)) {
             return None;
         }
+        if rule.is_builtin && rule.specificity < Specificity::Format && model::is_encrypted_or_public(candidate.secret)
+        {
+            return None;
+        }
+        if rule.random_is_high && evidence.confidence < Confidence::High && model::is_random(candidate.secret) {
+            evidence.confidence = Confidence::High;
+        }
+        let name = name.as_deref().or_else(|| names::assigned_in(part.text.get(..offset)?));
         let raw = |span: Span| text::readable(&part.raw[offset + span.start..offset + span.end]).into_owned();
         let (start_line, start_column) = lines.place(part, span.start);
         let (end_line, end_column) =
@@ -371,6 +379,7 @@ impl Scanner<'_> {
             secret: raw(secret),
             matched: raw(Span { start: 0, end: matched.len() }),
             evidence: rule.checksum.map_or(evidence, |checksum| checksum.evidence(&matched[secret.range()])),
+            name: name.and_then(|name| names::shown(name, &matched[secret.range()])),
             start: found.start,
             end: found.end,
             secret_range: secret.offset(offset).range(),
@@ -408,16 +417,6 @@ impl Scanner<'_> {
             });
         }
     }
-}
-
-/// Whether a `gitleaks:allow` comment in `line` applies to a match. With CR-only line endings, `line` spans all lines.
-fn is_marked(text: &str, found: Span, line: Line<'_>) -> bool {
-    if !line.has("\r", |line| line.trim_end().contains('\r')) {
-        return true;
-    }
-    let start = text[..found.start].rfind(['\r', '\n']).unwrap_or(0);
-    let end = memchr::memchr2(b'\r', b'\n', &text.as_bytes()[found.end..]).map_or(text.len(), |end| found.end + end);
-    text[start..end].contains(ALLOW_MARK)
 }
 
 /// The secret within a match: the group that the rule specifies, else the first non-empty group, else the whole match.

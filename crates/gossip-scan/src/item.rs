@@ -135,6 +135,9 @@ pub struct Found {
     pub check: Option<u16>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub evidence: Evidence,
+    /// The name that the secret is assigned to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Box<str>>,
     /// In a history scan, how many copies of this secret precede it in the file.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copy: u32,
@@ -340,6 +343,7 @@ mod tests {
             member: Some("inner".into()),
             check: Some(7),
             evidence: Evidence::of_score(80),
+            name: Some("pw".into()),
             copy: 1,
             commit: None,
             context: None,

@@ -54,18 +54,32 @@ pub struct Report {
 
 /// A finding, with the index of the first finding of the same secret.
 struct Grouped<'a> {
+    rank: u8,
     group: usize,
     file: &'a Key,
     found: &'a Found,
 }
 
-/// All findings, sorted by group.
+/// All findings by group, with the most likely production secrets first.
 struct BySecret<'a>(Vec<Grouped<'a>>);
 
 impl<'a> BySecret<'a> {
     /// The findings of each secret. No group is empty.
     fn groups(&self) -> impl Iterator<Item = &[Grouped<'a>]> {
         self.0.chunk_by(|a, b| a.group == b.group)
+    }
+}
+
+/// The lower, the more likely a finding is a production secret.
+fn rank(file: &Key, found: &Found) -> u8 {
+    let is_test = crate::model::is_test_or_manual(&display::place(file, found));
+    match (found.evidence.confidence, is_test) {
+        (Confidence::High, false) => 0,
+        (Confidence::Medium, false) => 1,
+        (Confidence::High, true) => 2,
+        (Confidence::Medium, true) => 3,
+        (Confidence::Low, false) => 4,
+        (Confidence::Low, true) => 5,
     }
 }
 
@@ -113,7 +127,8 @@ impl Report {
 
     fn by_secret(&self) -> BySecret<'_> {
         let numbered = self.findings().enumerate();
-        let mut all: Vec<_> = numbered.map(|(group, (file, found))| Grouped { group, file, found }).collect();
+        let mut all: Vec<_> =
+            numbered.map(|(group, (file, found))| Grouped { rank: rank(file, found), group, file, found }).collect();
         // A finding for a whole file has no text to compare.
         fn secret<'a>(one: &Grouped<'a>) -> impl Ord + use<'a> {
             (one.found.secret, &one.found.rule, (one.found.start_line == 0).then_some(one.file))
@@ -121,9 +136,10 @@ impl Report {
         all.sort_by_key(secret);
         for same in all.chunk_by_mut(|a, b| secret(a) == secret(b)) {
             let first = same[0].group;
-            same.iter_mut().for_each(|one| one.group = first);
+            let rank = same.iter().map(|one| one.rank).min().unwrap_or_default();
+            same.iter_mut().for_each(|one| (one.rank, one.group) = (rank, first));
         }
-        all.sort_by_key(|one| one.group);
+        all.sort_by_key(|one| (one.rank, one.group));
         BySecret(all)
     }
 
@@ -184,6 +200,7 @@ impl Report {
             matched,
             secret,
             fingerprint: ignored::fingerprint(&path, found),
+            stable_fingerprint: ignored::stable_fingerprint(&path, found),
             file: path,
             symlink_file: "",
             commit: commit.map_or("", |commit| commit.id.as_str()),
@@ -227,6 +244,7 @@ struct Record<'a> {
     /// This and the following fields are not in gitleaks.
     confidence: Confidence,
     confidence_reason: String,
+    stable_fingerprint: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     secret_check: Option<u16>,
 }

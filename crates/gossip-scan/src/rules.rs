@@ -44,7 +44,7 @@ pub struct Rule {
     pub id: String,
     /// The ids of the gitleaks rules that find the same secrets.
     pub aliases: Vec<String>,
-    is_builtin: bool,
+    pub(crate) is_builtin: bool,
     pub description: String,
     /// Where the provider describes this kind of secret; may be empty.
     pub documentation: String,
@@ -58,6 +58,8 @@ pub struct Rule {
     pub(crate) pattern: Option<Pattern>,
     pub(crate) assigned: Option<Assigned>,
     pub(crate) confidence: Confidence,
+    /// Whether a random secret raises the confidence to high.
+    pub(crate) random_is_high: bool,
     pub(crate) checksum: Option<Checksum>,
     /// Whether the id contains "generic". gitleaks gives such rules a lower priority.
     pub(crate) is_generic: bool,
@@ -293,6 +295,7 @@ impl Rule {
         };
         Ok(Self {
             checksum: rule.checksum,
+            random_is_high: rule.random_is_high,
             assigned,
             confidence,
             is_generic,

@@ -26,6 +26,8 @@ pub struct Parts<R: Read> {
     line: u64,
     column: u64,
     ended: bool,
+    /// Whether lines end with CR alone. The first part decides it.
+    has_cr_ends: bool,
     utf16: Option<&'static Encoding>,
 }
 
@@ -75,6 +77,7 @@ impl<R: Read> Parts<R> {
             line: 1,
             column: 0,
             ended: false,
+            has_cr_ends: false,
             utf16,
         })
     }
@@ -92,6 +95,15 @@ impl<R: Read> Parts<R> {
         let got = self.reader.by_ref().take(missing).read_to_end(&mut self.buffer)?;
         self.ended = (got as u64) < missing;
         let start = self.fresh;
+        self.has_cr_ends |= start == 0 && has_cr_line_ends(&self.buffer);
+        if self.has_cr_ends {
+            // The last byte may be the first half of a CRLF.
+            for at in 0..self.buffer.len().saturating_sub(usize::from(!self.ended)) {
+                if self.buffer[at] == b'\r' && self.buffer.get(at + 1) != Some(&b'\n') {
+                    self.buffer[at] = b'\n';
+                }
+            }
+        }
         // The text after `own` belongs to the next part.
         let end = if self.ended { self.buffer.len() } else { self.fresh + PART };
         self.fresh = end;
@@ -115,6 +127,13 @@ impl<R: Read> Parts<R> {
         self.buffer.drain(..bytes);
         self.fresh -= bytes;
     }
+}
+
+/// Whether most lines of a text end with CR alone. In other files a CR starts no line, as in git and gitleaks.
+pub(crate) fn has_cr_line_ends(text: &[u8]) -> bool {
+    let count = |byte| memchr::memchr_iter(byte, text).count();
+    let returns = count(b'\r');
+    returns > 0 && returns > count(b'\n') && memchr::memchr(0, text).is_none()
 }
 
 /// The number of characters in UTF-8 text.

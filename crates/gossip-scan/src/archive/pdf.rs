@@ -104,7 +104,13 @@ impl Walker<'_> {
 }
 
 fn invalid(error: lopdf::Error) -> io::Error {
-    io::Error::other(format!("cannot read the PDF: {error}"))
+    match error {
+        // The library's message asks the user to report it to the library's authors.
+        lopdf::Error::Unimplemented(feature) => {
+            io::Error::other(format!("the PDF needs an unsupported feature: {feature}"))
+        }
+        _ => io::Error::other(format!("cannot read the PDF: {error}")),
+    }
 }
 
 fn dictionary<'a>(document: &'a Document, parent: &'a Dictionary, key: &[u8]) -> Option<&'a Dictionary> {

@@ -85,7 +85,7 @@ pub(crate) struct StartArgs {
 pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
     let paths = args.source.paths(&args.paths)?;
     let folder = single_folder(&paths);
-    let (rules, _) = args.source.rules.read(folder)?;
+    let (rules, rules_file) = args.source.rules.read(folder)?;
     let mut access = args.source.access();
     if paths.iter().chain([&args.results]).any(|path| Address::parse(path).is_some()) {
         access = access.resolve()?;
@@ -116,6 +116,7 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
         target,
         results: absolute(&args.results)?,
         access,
+        rules_file: rules_file.and_then(|file| file.canonicalize().ok()),
         exclude: args.source.exclude.clone(),
         gitignore: args.source.gitignore,
         obey_marks: !args.source.ignore_gitleaks_allow,

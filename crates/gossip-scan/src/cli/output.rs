@@ -16,6 +16,11 @@ use std::process::ExitCode;
 /// The exit code of an incomplete scan.
 pub(super) const INCOMPLETE: u8 = 2;
 
+const HOW_TO_ACCEPT: &str = "If a secret is real, remove it and revoke it. To accept a finding, add its stable fingerprint to \
+                             .gitleaksignore, or put the comment gitleaks:allow on its line or alone on the line before.";
+const HOW_TO_EXCLUDE: &str = "To exclude a file that cannot be scanned, pass --exclude PATTERN, or add its path to `paths` under \
+                              [[allowlists]] in .gitleaks.toml (a new file also needs [extend] useDefault = true).";
+
 #[derive(Args, Debug)]
 pub(super) struct OutputArgs {
     /// The report's format [default: from the extension of --report-path, else text]
@@ -108,6 +113,12 @@ impl OutputArgs {
         report.warnings(self.format()).for_each(|warning| warn(&warning));
         for (file, reason) in report.skipped() {
             eprintln!("not scanned: {}: {}", display::plain(&display::path(&file.0)), display::plain(reason));
+        }
+        if report.skipped().any(|(file, _)| file.0 != b".") {
+            eprintln!("{HOW_TO_EXCLUDE}");
+        }
+        if self.format() == Format::Text && report.findings().next().is_some() {
+            eprintln!("{HOW_TO_ACCEPT}");
         }
         Ok(())
     }

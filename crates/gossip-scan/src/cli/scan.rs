@@ -122,6 +122,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     };
 
     let mut seen = HashSet::new();
+    let mut empty = Vec::new();
     let mut add = |source: &dyn Source, item: Item| {
         if is_history {
             collector.add_history(item);
@@ -135,15 +136,24 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
         if watch.is_seen() && !is_history {
             scope.spawn(|| scan::count(engine.rules(), &sources, &progress));
         }
-        let outcome = sources.iter().map(Box::as_ref).try_for_each(|source| match &mut results {
-            Some(results) => {
-                record(&scan, source, results, &plan(args, &engine, source, selection.as_ref()), &watch)?;
-                replay(&scan, source, results, args.new, |item| add(source, item))
-            }
-            None => scan.run(source, &Remaining::new(KeyRange::ALL), std::iter::empty(), |item| {
+        let outcome = sources.iter().map(Box::as_ref).try_for_each(|source| {
+            let mut has_entries = false;
+            let mut add = |source, item| {
+                has_entries = true;
                 add(source, item);
-                Ok(())
-            }),
+            };
+            let outcome = match &mut results {
+                Some(results) => {
+                    record(&scan, source, results, &plan(args, &engine, source, selection.as_ref()), &watch)?;
+                    replay(&scan, source, results, args.new, |item| add(source, item))
+                }
+                None => scan.run(source, &Remaining::new(KeyRange::ALL), std::iter::empty(), |item| {
+                    add(source, item);
+                    Ok(())
+                }),
+            };
+            empty.extend((!has_entries && !is_history).then(|| source.name()));
+            outcome
         });
         progress.ended.store(true, Relaxed);
         outcome
@@ -151,6 +161,12 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     drop(watch);
     outcome?;
 
+    for name in empty {
+        collector.warn(format!(
+            "{}: nothing was scanned: it is empty, or all its files are excluded",
+            display::path(&name.0)
+        ));
+    }
     let report = collector.finish();
     args.output.write(&report)?;
     results.as_mut().map(Results::mark_reported).transpose()?;

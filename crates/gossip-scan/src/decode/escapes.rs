@@ -1,15 +1,31 @@
 //! Finds escape sequences of ASCII characters: `%41`, `\x41`, `\u0041`, `\u{41}`, `\U00000041`, `\/` and `\n`.
+//! In quoted-printable text, also `=41` and soft line breaks.
 
 use super::Piece;
+use memchr::memmem::Finder;
+use std::sync::LazyLock;
 
 /// The length of the longest escape sequence.
 pub(super) const MAX_LENGTH: usize = 10;
 
-pub(super) fn pieces(text: &str) -> Vec<Piece> {
+/// Whether a text has a header that declares this encoding. Elsewhere, `=41` is an ordinary assignment.
+pub(super) fn is_quoted_printable(text: &str) -> bool {
+    static ENDINGS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| ["rintable", "RINTABLE"].map(Finder::new));
+    let bytes = text.as_bytes();
+    let mut found = ENDINGS.iter().flat_map(|ending| ending.find_iter(bytes));
+    found.any(|at| bytes[at.saturating_sub(8)..at].eq_ignore_ascii_case(b"quoted-p"))
+}
+
+pub(super) fn pieces(text: &str, is_quoted_printable: bool) -> Vec<Piece> {
     let bytes = text.as_bytes();
     let mut pieces = Vec::new();
     let mut end = 0;
-    for start in memchr::memchr2_iter(b'%', b'\\', bytes) {
+    for start in memchr::memchr3_iter(b'%', b'\\', if is_quoted_printable { b'=' } else { b'%' }, bytes) {
+        if let Some(soft_break) = ["=\n", "=\r\n"].iter().find(|soft_break| text[start..].starts_with(**soft_break)) {
+            end = start + soft_break.len();
+            pieces.push(Piece::new(start..end, String::new()));
+            continue;
+        }
         let Some((length, character)) = parse(&bytes[start..]).filter(|_| start >= end) else { continue };
         end = start + length;
         // A decoded line break would separate a secret from the allowlist comment on its line.
@@ -22,7 +38,7 @@ pub(super) fn pieces(text: &str) -> Vec<Piece> {
 /// The length of the escape sequence at the start of `text`, and its character.
 fn parse(text: &[u8]) -> Option<(usize, u8)> {
     let (digits, length) = match text {
-        [b'%', ..] => (1..3, 3),
+        [b'%' | b'=', ..] => (1..3, 3),
         [b'\\', b'x', ..] => (2..4, 4),
         [b'\\', b'u', b'{', rest @ ..] => {
             let count = rest.iter().take(7).position(|byte| *byte == b'}')?;

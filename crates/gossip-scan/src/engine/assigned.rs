@@ -1,7 +1,7 @@
 //! Finds the matches of rules that use the assignment parser.
 
 use super::Match;
-use crate::assignment::{self, Assignment};
+use crate::assignment::{self, Assignment, Syntax};
 use crate::confidence::{Evidence, Reason};
 use crate::model;
 use crate::rules::{Assigned, Expression, Rule};
@@ -13,7 +13,7 @@ pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Ve
     let with_format = |found: &Assignment, start: usize, format: &Expression| {
         let secret = secret_in_value(format, text, found)?;
         let evidence = Evidence { confidence: rule.confidence, reason: Reason::NameAndFormat };
-        Some(Match::assigned(found, start, secret, evidence))
+        Some(Match::assigned(text, found, start, secret, evidence))
     };
     let mut matches: Vec<Match> = Vec::new();
     match &rule.assigned {
@@ -40,7 +40,13 @@ pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Ve
             for found in kind.candidates(path, text, spans.iter().map(Span::range)) {
                 if let Some(score) = model::score(path, text, &found, *min_score) {
                     let secret = Span::from(found.value.clone());
-                    matches.push(Match::assigned(&found, found.extent().start, secret, Evidence::of_score(score)));
+                    matches.push(Match::assigned(
+                        text,
+                        &found,
+                        found.extent().start,
+                        secret,
+                        Evidence::of_score(score),
+                    ));
                 }
             }
         }
@@ -61,8 +67,10 @@ fn secret_in_value(format: &Expression, text: &str, found: &Assignment) -> Optio
 
 impl Match {
     /// A match that covers the name, from `start`, and the secret.
-    fn assigned(found: &Assignment, start: usize, secret: Span, evidence: Evidence) -> Self {
+    fn assigned(text: &str, found: &Assignment, start: usize, secret: Span, evidence: Evidence) -> Self {
         let span = Span { start: start.min(secret.start), end: secret.end.max(found.name.end) };
-        Self { span, secret: Some(secret), evidence }
+        let has_name = !matches!(found.syntax, Syntax::Url | Syntax::Command | Syntax::File);
+        let name = text.get(found.name.clone()).filter(|_| has_name).map(str::to_owned);
+        Self { span, secret: Some(secret), name, evidence }
     }
 }

@@ -57,6 +57,7 @@ pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
 }
 
 /// Adds the hits in decoded text. Where a value was found both before and after decoding, the model's hit is dropped.
+/// Of two built-in rules, the one that recognizes the decoded secret reports it.
 pub(crate) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec<Hit>) {
     if decoded.is_empty() {
         return;
@@ -65,6 +66,10 @@ pub(crate) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec
     let mut specific = Ranges::default();
     decoded.iter().filter(|hit| !is_scored(hit)).for_each(|hit| specific.insert(hit.start..hit.end));
     plain.retain(|hit| !is_scored(hit) || specific.overlap(&hit.secret_range).is_none());
+    let is_builtin = |hit: &Hit| rules[hit.rule].is_builtin;
+    let mut encoded = Ranges::default();
+    decoded.iter().filter(|hit| is_builtin(hit) && !is_scored(hit)).for_each(|hit| encoded.insert(hit.start..hit.end));
+    plain.retain(|hit| !is_builtin(hit) || !encoded.contains(&hit.secret_range));
     let mut reported = Ranges::default();
     plain.iter().for_each(|hit| reported.insert(hit.secret_range.clone()));
     decoded.retain(|hit| !is_scored(hit) || reported.overlap(&(hit.start..hit.end)).is_none());
@@ -79,6 +84,10 @@ impl Ranges {
     fn overlap(&self, range: &Range<usize>) -> Option<Range<usize>> {
         let (start, end) = self.0.range(..range.end).next_back()?;
         (*end > range.start).then_some(*start..*end)
+    }
+
+    fn contains(&self, range: &Range<usize>) -> bool {
+        self.overlap(range).is_some_and(|other| other.start <= range.start && range.end <= other.end)
     }
 
     fn insert(&mut self, mut range: Range<usize>) {

@@ -1,5 +1,6 @@
 //! Selects the values that the model scores.
 
+use super::exclusions::{is_encrypted_or_public, is_excluded};
 use super::vocabulary::{has_extension, normalize};
 use super::{is_source_code, words};
 use crate::assignment::table::{self, Table};
@@ -20,17 +21,6 @@ const SECRET_WORDS: &str = "_secret_ _token_ _apikey_ _api_key_ _access_key_$ _p
 const PAIR_NAMES: &str = "_auth_$ _auth_ident_$ _userpwd_ _credentials_$ _creds_$ _btoa_";
 /// The maximum size of a file that holds nothing but a secret.
 const MAX_SECRET_FILE: usize = 2048;
-
-const LENGTHS: Range<usize> = 4..2048;
-const MAX_SPACES: usize = 4;
-const MAX_ARN_PREFIX: usize = 80;
-const MAX_SEALED_DISTANCE: usize = 1_200;
-/// Values that start like this are templates.
-const TEMPLATES: [&str; 11] = ["%1$", "%env(", "${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
-/// Values that start like this are encrypted, or identify something that is stored elsewhere.
-const PROTECTED: [&str; 8] = ["ENC(", "ENC[", "{cipher}", "$ANSIBLE_VAULT", "vault:", "op://", "arn:aws", "urn:"];
-const CONSTANTS: [&str; 10] =
-    ["true", "false", "null", "none", "undefined", "string", "string!", "required", "function", "self"];
 
 /// The kind of value that a rule reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,12 +74,15 @@ impl Kind {
             }
         }
         found.dedup();
+        // The prefix `encrypted:` must not be taken for a user.
+        found.retain(|found| !is_encrypted_or_public(&text[found.value.clone()]));
         let narrowed = found.into_iter().map(|found| {
             let is_pair =
                 text[found.value.clone()].contains([':', '/']) && has_word(&text[found.name.clone()], PAIR_NAMES);
             if is_pair { found.without_user(text) } else { found }
         });
-        narrowed.filter(|found| self.is_plausible(text, found) && !is_excluded(text, found)).collect()
+        let is_kept = |found: &Assignment| found.syntax == Syntax::Bytes || !is_excluded(text, found);
+        narrowed.filter(|found| self.is_plausible(text, found) && is_kept(found)).collect()
     }
 
     /// The table that starts at a keyword, if it has a column of this kind.
@@ -142,61 +135,7 @@ fn is_csv(path: &str) -> bool {
     [path, stem].iter().any(|path| has_extension(path, "csv tsv psv"))
 }
 
-fn has_word(name: &str, words: &str) -> bool {
+pub(super) fn has_word(name: &str, words: &str) -> bool {
     let name = normalize(name.as_bytes());
     words.split_ascii_whitespace().any(|word| name.windows(word.len()).any(|part| part == word.as_bytes()))
-}
-
-/// Whether a value is obviously not a secret. An allowlist for the line would also hide the other secrets on it.
-fn is_excluded(text: &str, found: &Assignment) -> bool {
-    let value = &text[found.value.clone()];
-    let before = &text[..found.name.start];
-    found.syntax != Syntax::Bytes
-        && (!LENGTHS.contains(&value.len())
-            || TEMPLATES.iter().chain(&PROTECTED).any(|start| value.starts_with(start))
-            || CONSTANTS.iter().any(|constant| value.eq_ignore_ascii_case(constant))
-            || is_masked(value)
-            || is_sealed(before.as_bytes(), value)
-            || is_encrypted_by_maven(value)
-            || value.contains(char::is_control)
-            || value.bytes().filter(|byte| *byte == b' ').count() > MAX_SPACES
-            || is_in_arn(before)
-            // An Ethereum address.
-            || (value.len() == 42 && value.starts_with("0x"))
-            // Java prints an array of characters as its address.
-            || value.starts_with("[C@")
-            // Helm charts annotate pods with the checksum of a Secret.
-            || before.ends_with("checksum/")
-            // `go test` prints `--- PASS: TestName`.
-            || text[..found.name.end].ends_with("--- PASS")
-            // Manifests map file names, such as `token.js`, to checksums.
-            || is_source_code(&text[found.name.clone()]))
-}
-
-/// Maven and Jenkins write an encrypted password as base64 in braces.
-fn is_encrypted_by_maven(value: &str) -> bool {
-    let encoded = value.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or_default();
-    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
-    encoded.len() >= 44 && encoded.len().is_multiple_of(4) && encoded.bytes().all(is_base64)
-}
-
-/// Whether a value is from a SealedSecret. It starts with the length of its encrypted session key, 512.
-/// Real tokens can start like that too, so `encryptedData` must precede the name.
-fn is_sealed(before: &[u8], value: &str) -> bool {
-    let near = &before[before.len().saturating_sub(MAX_SEALED_DISTANCE)..];
-    value.len() > 300 && value.starts_with("Ag") && memchr::memmem::find(near, b"encryptedData").is_some()
-}
-
-/// Whether the text before a name starts an ARN, as in `arn:aws:secretsmanager:REGION:ACCOUNT:secret:NAME`.
-fn is_in_arn(before: &str) -> bool {
-    let is_arn_byte = |byte: &u8| byte.is_ascii_alphanumeric() || b":-".contains(byte);
-    let length = before.bytes().rev().take(MAX_ARN_PREFIX).take_while(is_arn_byte).count();
-    before[before.len() - length..].starts_with("arn:aws")
-}
-
-/// Whether most of a value is a mask such as `xxxx`, or all of it a pattern such as `0b0b`.
-fn is_masked(value: &str) -> bool {
-    let masks = value.bytes().filter(|byte| b"xX*0".contains(byte)).count();
-    let is_pattern = value.len() >= 16 && value.as_bytes().windows(3).all(|triple| triple[0] == triple[2]);
-    is_pattern || masks * 3 > value.len() * 2
 }

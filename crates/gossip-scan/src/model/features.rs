@@ -328,7 +328,7 @@ fn is_generated(value: &str) -> bool {
 
 /// Whether a value is a name with a sigil or in brackets, such as `$name` or `<name>`. A generated password may start with the same
 /// characters, but does not continue with words.
-fn is_variable(value: &str) -> bool {
+pub(super) fn is_variable(value: &str) -> bool {
     let name = value.trim_start_matches(['$', '%', '<', '{', '[', '#', '@', '*', ':', '&', '!', '(']);
     let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:/ %@>}])[('\",;".contains(&byte));
     let (common, rare) = count_triples(name.as_bytes());
@@ -337,7 +337,7 @@ fn is_variable(value: &str) -> bool {
 }
 
 /// Recognizes `$id$salt$hash`, `algorithm$salt$hash` and `{SCHEME}hash`.
-fn is_password_hash(value: &str) -> bool {
+pub(super) fn is_password_hash(value: &str) -> bool {
     let is_scheme = |name: &str| name.len() > 2 && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let has_scheme =
         value.strip_prefix('{').and_then(|rest| rest.split_once('}')).is_some_and(|(name, _)| is_scheme(name));

@@ -60,7 +60,10 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
             "name_database",
             "_db_ database sql postgres _pg mongo redis rabbit smtp mail ldap datasource jdbc _root_ admin",
         ),
-        ("name_public", "_pub site_key host_key fingerprint _cert thumbprint gpg_key recv_key"),
+        (
+            "name_public",
+            "_pub_ _public_ _pubkey _publickey _publishable_ site_key host_key fingerprint _cert_ _certs_ _certificate_ thumbprint gpg_key recv_key",
+        ),
         ("name_identifier", "_id_$ _ids_$ name_$ _arn_$ _ref_$ _sid_$ _user_$ alias_$ _uid_$"),
         ("name_location", "_url _uri path _file_$ _dir_$ endpoint _host location _page_$ route _link address_$"),
         (
@@ -79,8 +82,8 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
             "name_lookup",
             "cache primary foreign partition sort object row_ map_ index routing idempot _next_ continuation _page_ _sync_ storage_key resourcekey",
         ),
-        ("name_hash", "hash digest crypted _sha _md_5 checksum salt nonce"),
-        ("name_test", "test fake mock dummy example sample wrong _bad_ expected"),
+        ("name_hash", "hash_ hashed_ hashes_ digest crypted _sha_ _md_5 checksum salt nonce"),
+        ("name_test", "_test fake mock dummy example sample wrong _bad_ expected"),
         ("name_change", "_new_ _old_ confirm current"),
         ("name_getter", "_get_ _has_ _is_ _find _read _load _parse _check _add_"),
         ("name_setter", "_set_ _with_"),
@@ -190,12 +193,12 @@ pub(super) static LINE: LazyLock<Vocabulary> = LazyLock::new(|| {
 
 pub(super) static PATH: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
-        ("path_test", "test _spec fixture mock"),
-        ("path_example", "example sample demo _doc"),
+        ("path_test", "_test _unittest _conftest _spec_ _specs_ fixture mock"),
+        ("path_example", "example sample demo _doc_ _docs_ _documentation_"),
         ("path_readme", "readme"),
         ("path_deployment", "docker workflow travis deploy helm chart"),
         ("path_cryptography", "crypt cipher _tls_ _ssl_ _ssh_"),
-        ("path_translation", "locale _i_18_n_ _lang translation messages"),
+        ("path_translation", "locale _i_18_n_ _lang_ _langs_ _language_ _languages_ translation messages"),
         ("path_configuration", "config settings _env_ compose application secret credential"),
         ("path_generated", "_min_ bundle _map_$ _lock_ vendor"),
     ])
@@ -207,6 +210,8 @@ pub(super) struct Vocabulary {
     words: Keywords,
     /// The index of each word's group.
     groups: Vec<usize>,
+    #[cfg(test)]
+    listed: Vec<&'static str>,
 }
 
 impl Vocabulary {
@@ -215,7 +220,13 @@ impl Vocabulary {
             groups.iter().enumerate().flat_map(|(index, (_, words))| words.split(' ').map(move |word| (index, word)));
         let (indexes, words): (Vec<_>, Vec<_>) = words.unzip();
         let names = groups.iter().map(|(name, _)| *name).collect();
-        Self { names, words: Keywords::new(&words).expect("the vocabulary is small"), groups: indexes }
+        Self {
+            names,
+            words: Keywords::new(&words).expect("the vocabulary is small"),
+            groups: indexes,
+            #[cfg(test)]
+            listed: words,
+        }
     }
 
     /// Each group's name, and whether one of its words occurs in a text.
@@ -224,6 +235,14 @@ impl Vocabulary {
         self.words.each(text, |word| present |= 1 << self.groups[word.number]);
         self.names.iter().enumerate().map(move |(index, name)| (*name, present >> index & 1 == 1))
     }
+}
+
+/// The words of all groups, without their boundary marks.
+#[cfg(test)]
+pub(super) fn all_words() -> std::collections::BTreeSet<&'static str> {
+    let all = [&NAME, &VALUE, &OPERATOR, &HOST, &PREFIX, &CONTEXT, &WIDE_CONTEXT, &LINE, &PATH];
+    let words = all.into_iter().flat_map(|vocabulary| &vocabulary.listed);
+    words.map(|word| word.trim_matches(|character: char| !character.is_ascii_alphanumeric())).collect()
 }
 
 pub(super) fn normalize(text: &[u8]) -> Vec<u8> {

@@ -1,6 +1,6 @@
 //! A self-contained HTML page, grouped by secret.
 
-use super::{Report, best_evidence, display};
+use super::{Report, best_evidence, display, ignored};
 use crate::item::REDACTED;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -59,7 +59,9 @@ impl Report {
                     let secret = escape(finding.found.text.as_ref().map_or(REDACTED, |text| &text.secret));
                     write!(out, "<code>{context}<mark>{secret}</mark></code>")?;
                 }
-                writeln!(out, "</li>")?;
+                let fingerprint =
+                    ignored::stable_fingerprint(&display::place(finding.file, finding.found), finding.found);
+                writeln!(out, " <small>To accept it, add to .gitleaksignore: {}</small></li>", escape(&fingerprint))?;
             }
             writeln!(out, "</ul></section>")?;
         }

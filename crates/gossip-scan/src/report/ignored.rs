@@ -4,6 +4,7 @@ use super::{display, redact};
 use crate::item::{Found, Key, REDACTED, SecretId, SecretKey};
 use crate::text;
 use serde::Deserialize;
+use sha2::{Digest, Sha256};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::Path;
@@ -12,6 +13,21 @@ use std::path::Path;
 pub fn fingerprint(path: &str, found: &Found) -> String {
     let commit = found.commit.as_ref().map_or(String::new(), |commit| format!("{}:", commit.id));
     format!("{commit}{path}:{}:{}", found.rule, found.start_line)
+}
+
+/// Precedes the last part of a stable fingerprint.
+const STABLE_PREFIX: &str = "check-";
+
+/// Identifies a finding by its file, rule and secret, so that it applies on any line and in any commit.
+pub fn stable_fingerprint(path: &str, found: &Found) -> String {
+    format!("{path}:{}:{STABLE_PREFIX}{:08x}", found.rule, stable_check(found))
+}
+
+/// Derived only from what a redacted report shows. A full hash of the secret would confirm a guess.
+fn stable_check(found: &Found) -> u32 {
+    let entropy = rounded(found.entropy as f32).unwrap_or(0);
+    let hash = Sha256::digest(format!("{entropy} {}", found.check.unwrap_or(0)));
+    u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]])
 }
 
 #[derive(Debug)]
@@ -35,6 +51,8 @@ enum Scope {
 enum Identity {
     /// The secret itself, which may move to another line.
     Secret(SecretId),
+    /// See [`stable_check`].
+    Stable(u32),
     Redacted {
         line: u64,
         entropy: Option<u32>,
@@ -144,7 +162,12 @@ impl Ignored {
             text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
         {
             let mut parts = line.rsplitn(3, ':');
-            let (Some(Ok(number)), Some(rule), Some(file)) = (parts.next().map(str::parse), parts.next(), parts.next())
+            let identify = |last: &str| match last.strip_prefix(STABLE_PREFIX) {
+                Some(check) => u32::from_str_radix(check, 16).ok().filter(|_| check.len() == 8).map(Identity::Stable),
+                None => last.parse().ok().map(|line| Identity::Redacted { line, entropy: None, check: None }),
+            };
+            let (Some(identity), Some(rule), Some(file)) =
+                (parts.next().and_then(identify), parts.next(), parts.next())
             else {
                 invalid.push(position);
                 continue;
@@ -154,7 +177,6 @@ impl Ignored {
                 Some((commit, file)) if is_commit(commit) => (Scope::Commit(commit.to_owned()), file),
                 _ => (Scope::Anywhere, file),
             };
-            let identity = Identity::Redacted { line: number, entropy: None, check: None };
             self.insert(&file.replace('\\', "/"), rule, scope, identity);
         }
         invalid
@@ -176,6 +198,7 @@ impl Ignored {
         let entropy = rounded(found.entropy as f32);
         let identities = [
             Identity::Secret(found.secret),
+            Identity::Stable(stable_check(found)),
             redacted(None, None),
             redacted(entropy, None),
             redacted(entropy, found.check),

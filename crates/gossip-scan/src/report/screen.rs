@@ -1,6 +1,6 @@
 //! The text report: each secret once, with all its locations.
 
-use super::{Report, best_evidence, display};
+use super::{Report, best_evidence, display, ignored};
 use std::io::{self, Write};
 
 impl Report {
@@ -18,6 +18,14 @@ impl Report {
             }
             for finding in group {
                 writeln!(out, "    {}", display::plain(&display::location(finding.file, finding.found)))?;
+                let path = display::place(finding.file, finding.found);
+                for (label, text) in [
+                    ("name", finding.found.name.as_deref()),
+                    ("fingerprint", Some(ignored::fingerprint(&path, finding.found).as_str())),
+                    ("stable fingerprint", Some(ignored::stable_fingerprint(&path, finding.found).as_str())),
+                ] {
+                    text.map_or(Ok(()), |text| writeln!(out, "      {label}: {}", display::plain(text)))?;
+                }
             }
             writeln!(out)?;
         }

@@ -15,6 +15,9 @@ const INFORMATIONAL_KEYS: [&str; 4] = ["title", "description", "minversion", "be
 /// The maximum length of a chain of files that extend one another.
 const MAX_FILES: usize = 8;
 
+/// Placeholders, variables and the passwords of examples.
+const PLACEHOLDERS: &str = r"^[<\[{$%*(]|^(?i:x{3,}|\*{3,}|pass|password|passwd|pwd|pw|passw0rd|p4ssw0rd|p(?:a|%40)ss[a-z0-9%]{0,8}|secret|changeme|change_me|example|test|guest|tiger|root|admin|user|username|postgres|mysql|mongo|mongodb|redis|rabbitmq|default|foo|bar|baz|1234(?:5(?:6(?:7(?:8)?)?)?)?|your.{0,40}|replace.?(?:me|with).{0,40}|my.?(?:secret|pass).{0,12}|.{0,12}(?:password|passwd|secret)[0-9]{0,4}|[a-z_]{0,24}token)\]?$";
+
 /// The sets of built-in rules. Each includes the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Builtin {
@@ -95,6 +98,11 @@ pub(super) struct Rule {
     pub(super) confidence: Option<Confidence>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) checksum: Option<Checksum>,
+    /// Whether a random secret has high confidence, whatever `confidence` is.
+    #[serde(default)]
+    pub(super) random_is_high: bool,
+    #[serde(default, skip_serializing)]
+    allow_placeholders: bool,
     #[serde(default, rename = "secretgroup")]
     pub(super) secret_group: usize,
     #[serde(default)]
@@ -176,7 +184,12 @@ impl Merged {
             for rule in one.rules.drain(..) {
                 match all.rules.iter_mut().find(|earlier| !rule.is_complete() && earlier.id == rule.id) {
                     Some(earlier) => earlier.change(rule),
-                    None => all.rules.push(Rule { builtin: true, validation: Validation::InTests, ..rule }),
+                    None => all.rules.push(Rule {
+                        random_is_high: Builtin::of_file(name) == Builtin::Providers,
+                        builtin: true,
+                        validation: Validation::InTests,
+                        ..rule
+                    }),
                 }
             }
             all.absorb(one);
@@ -227,6 +240,9 @@ impl Merged {
                 return Err(invalid(format!("rule {id:?} has both allowlist, the old form, and allowlists: keep one")));
             }
             rule.allowlists.extend(rule.allowlist.take());
+            if rule.allow_placeholders {
+                rule.allowlists.push(Allowlist { regexes: vec![PLACEHOLDERS.into()], ..Allowlist::default() });
+            }
             merged.note_unknown(&rule.other);
             rule.allowlists.iter().for_each(|list| merged.note_unknown(&list.other));
             rule.required.iter().for_each(|required| merged.note_unknown(&required.other));
@@ -334,6 +350,7 @@ impl Rule {
         self.assigned_to = new.assigned_to.or(self.assigned_to.take());
         self.also = new.also.or(self.also.take());
         self.min_score = new.min_score.or(self.min_score);
+        self.random_is_high &= new.confidence.is_none();
         self.confidence = new.confidence.or(self.confidence);
         self.checksum = new.checksum.or(self.checksum);
         self.path = new.path.or(self.path.take());

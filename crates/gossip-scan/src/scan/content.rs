@@ -47,8 +47,9 @@ impl Scan<'_> {
             // Sparse files consist mostly of zeros.
             if part.raw.iter().any(|byte| *byte != 0) {
                 hits.append(&mut scanner.scan(place, &part));
-                let decoded = decode::scan(scanner, place, &part, &hits);
+                let decoded = decode::scan(scanner, place, &part, &mut hits);
                 engine::add_decoded(self.engine.rules().as_slice(), &mut hits, decoded);
+                self.engine.drop_after_marks(part.text, &mut hits);
             }
             hits.sort_by_key(|hit| hit.start);
             let mut contexts = if self.keep_context { contexts(&part, &hits) } else { Vec::new() }.into_iter();
@@ -78,6 +79,7 @@ impl Scan<'_> {
             secret: self.key.id(&hit.secret),
             check: Some(secret_check(&hit.secret, hit.entropy)),
             evidence: hit.evidence,
+            name: hit.name,
             copy: 0,
             member: member.map(Into::into),
             commit: None,

@@ -71,7 +71,10 @@ fn the_report_groups_locations_by_secret_and_redacts_it() {
     let (code, report) = folder.report(&["src"]);
     let expected = "test-token, 3 places\n  A token for tests\n  high confidence: matches the rule's pattern\n    src/a.c:1:3\n    src/a/x.txt:3:3\n    src/b.txt:1:7\n\n\
                     key-file\n  A key store\n  high confidence: the file name matches\n    src/store.p12\n\n";
-    assert_eq!((code, report.as_str()), (1, expected));
+    let (details, places): (Vec<_>, Vec<_>) = report.split_inclusive('\n').partition(|line| line.starts_with("      "));
+    assert_eq!((code, places.concat().as_str()), (1, expected));
+    // Two fingerprints for each place, and one name.
+    assert!(details.len() == 9 && details.contains(&"      name: key\n"), "{report}");
     assert!(folder.report(&["src", "--show-secrets"]).1.contains(&format!("  secret: {TOKEN}\n")));
     assert_eq!(folder.report(&["src/clean"]), (0, String::new()));
     for format in ["jsonl", "sarif"] {

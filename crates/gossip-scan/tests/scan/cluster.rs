@@ -104,6 +104,18 @@ fn a_missing_source_is_not_reported_as_clean() {
 }
 
 #[test]
+fn the_rules_file_is_omitted_as_in_a_local_scan() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/.gitleaks.toml", format!("{RULES}examples = ['{}']\n", token(1)));
+    sandbox.write("src/a", token(2));
+    let cluster = Node::start(&sandbox.path(""));
+    let run = |args: &str| sandbox.scan_with_own_rules("src", &format!("{args} --run r --cluster {}", cluster.1));
+    assert_eq!([run("start --results ../shared .").code, run("work").code], [0, 0]);
+    let local = sandbox.scan_with_own_rules("src", "--format jsonl").stdout;
+    assert_eq!((local.lines().count(), run("report --format jsonl").stdout), (1, local));
+}
+
+#[test]
 fn a_worker_reads_each_file_once_although_it_splits() {
     let sandbox = Sandbox::new();
     (0..120).for_each(|number| sandbox.write(&format!("src/{number:03}"), "a line of text\n".repeat(2_000)));

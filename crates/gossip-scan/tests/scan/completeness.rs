@@ -32,7 +32,7 @@ fn an_allow_comment_ends_at_a_carriage_return() {
     let sandbox = Sandbox::new();
     sandbox.write("src/a", format!("{} gitleaks:allow\r{}\r", token(1), token(2)));
     sandbox.write("src/b", format!("{} gitleaks:allow\r\n", token(1)));
-    sandbox.expect("src", "", 1, &["a:1"]);
+    sandbox.expect("src", "", 1, &["a:2"]);
 }
 
 #[test]

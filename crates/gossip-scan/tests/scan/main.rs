@@ -1,5 +1,7 @@
 //! Black-box tests of the scanner: its engine, its sources, its reports, and its work in a cluster.
 
+mod accepting;
+mod action;
 mod assignments;
 mod bucket;
 mod builtin;
@@ -19,6 +21,7 @@ mod history_model;
 mod images;
 mod node;
 mod pages;
+mod predictability;
 mod reports;
 mod results;
 mod sandbox;

@@ -61,7 +61,7 @@ impl Sandbox {
         fs::write(path, content).expect("a file");
     }
 
-    fn program(&self, program: &str, folder: &str) -> Command {
+    pub(crate) fn program(&self, program: &str, folder: &str) -> Command {
         let mut command = Command::new(program);
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GIT") || name.starts_with("GOSSIP_")) {
             command.env_remove(name);

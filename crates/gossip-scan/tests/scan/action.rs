@@ -1,0 +1,51 @@
+//! The script of the GitHub Action, for pushes.
+
+use crate::sandbox::{Outcome, Sandbox, token};
+use std::fs;
+
+const NO_COMMIT: &str = "0000000000000000000000000000000000000000";
+
+/// The outcome, and the report if the action would upload it.
+fn push(sandbox: &Sandbox, branch: &str, before: &str, after: &str) -> (Outcome, Option<String>) {
+    sandbox.git("r", &format!("update-ref refs/remotes/origin/{branch} {after}"));
+    sandbox.write("outputs", "");
+    let mut script = sandbox.program(concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/action-scan"), "");
+    script.env("GITHUB_OUTPUT", sandbox.path("outputs")).env("GITHUB_REF", format!("refs/heads/{branch}")).envs([
+        ("GITHUB_EVENT_NAME", "push"),
+        ("SCAN_PROGRAM", env!("CARGO_BIN_EXE_gossip-scan")),
+        ("SCAN_PATH", "r"),
+        ("SCAN_RANGE", ""),
+        ("SCAN_RULES", "rules.toml"),
+        ("SCAN_BASE", before),
+        ("SCAN_HEAD", after),
+        ("SCAN_DEFAULT_BRANCH", "main"),
+        ("SCAN_REPORT", "report.sarif"),
+    ]);
+    let outcome = script.output().expect("it runs").into();
+    let read = |name| fs::read_to_string(sandbox.path(name)).expect("a file");
+    (outcome, read("outputs").contains("complete=true").then(|| read("report.sarif")))
+}
+
+#[test]
+fn a_push_is_judged_by_its_new_commits_and_keeps_earlier_alerts() {
+    let sandbox = Sandbox::new();
+    sandbox.init("r");
+    let first = sandbox.commit("r", "old", token(1));
+    assert_eq!(push(&sandbox, "main", NO_COMMIT, &first).0.code, 1);
+    let second = sandbox.commit("r", "a", "text");
+    for (branch, before) in [("topic", NO_COMMIT), ("topic", &"1".repeat(40)), ("main", &first)] {
+        let (outcome, report) = push(&sandbox, branch, before, &second);
+        assert_eq!(outcome.code, 0, "{outcome:?}");
+        assert!(report.expect("an upload").contains(r#""uri":"old""#));
+    }
+    assert_eq!(push(&sandbox, "other", NO_COMMIT, &sandbox.commit("r", "new", token(2))).0.code, 1);
+}
+
+#[test]
+fn an_incomplete_scan_lists_its_findings_and_uploads_nothing() {
+    let sandbox = Sandbox::new();
+    sandbox.init("r");
+    sandbox.write("r/b.7z", b"7z\xbc\xaf\x27\x1c");
+    let (outcome, report) = push(&sandbox, "main", NO_COMMIT, &sandbox.commit("r", "prod.env", token(1)));
+    assert!(outcome.code == 2 && outcome.stdout.contains("prod.env:1") && report.is_none(), "{outcome:?}");
+}
