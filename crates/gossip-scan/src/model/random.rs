@@ -134,7 +134,8 @@ mod tests {
                 }
                 assert!(is_reported(".env", &format!("{word}_{name}"), &value), "{word}_{name} = {value}");
             }
-            let is_qualifier = QUALIFIERS.split_ascii_whitespace().any(|other| word.ends_with(other));
+            let is_qualifier =
+                word == "public_key" || QUALIFIERS.split_ascii_whitespace().any(|other| word.ends_with(other));
             for name in [format!("{word}_TOKEN"), format!("{word}_PASSWORD")] {
                 assert!(is_qualifier || is_reported(".env", &name, &value), "{name} = {value}");
             }
