@@ -185,7 +185,7 @@ fn describe_partial(errors: &[(String, Error)], total: usize) -> (String, Exit) 
     (text, if silent > 0 { Exit::NoAnswer } else { Exit::Refused })
 }
 
-fn local_error(reason: &str, definite: bool, message: &str) -> Error {
+pub(crate) fn local_error(reason: &str, definite: bool, message: &str) -> Error {
     let message = message.trim_end().into();
     Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message }
 }

@@ -8,17 +8,17 @@ use std::future::pending;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, Error, LOCKS, LeaseGuard, LeaseOptions, Lost, Reason};
+use gossip_client::{Client, Consistency, DEADLINE, Error, LOCKS, LeaseGuard, LeaseOptions, Lost, Reason};
 use gossip_common::job::Cause;
 use nix::sys::signal::Signal;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::control::{CHECK_INTERVAL, Deadlines};
 use super::messages::{Event, Request};
 use super::supervisor::failed;
 use super::worker::{self, warn};
 use crate::args::Lock;
-use crate::failure::Failure;
+use crate::failure::{Failure, local_error};
 use crate::show::printable;
 use signals::Signals;
 
@@ -75,8 +75,23 @@ async fn acquire(client: &Client, args: &Lock) -> Result<LeaseGuard, Error> {
     {
         return Err(error);
     }
-    let options = LeaseOptions { wait, ..worker::lease_options(args.lease) };
-    client.lock_with(&args.name, &worker::name(args.worker.as_deref()), options).await
+    let started = Instant::now();
+    loop {
+        let options =
+            LeaseOptions { wait: wait.saturating_sub(started.elapsed()), ..worker::lease_options(args.lease) };
+        let guard = client.lock_with(&args.name, &worker::name(args.worker.as_deref()), options).await?;
+        // After a slow response, the command would get SIGTERM before the first renewal, which is due in a third of the lease.
+        if guard.remaining() > args.lease / 3 + worker::notice(args.lease) {
+            return Ok(guard);
+        }
+        // If the release fails, the lease is left to expire.
+        let _ = guard.release().await;
+        let message = "the cluster responded too slowly for this --lease";
+        if started.elapsed() >= wait {
+            return Err(local_error(DEADLINE, true, message));
+        }
+        warn(&format!("{message}; trying again"));
+    }
 }
 
 fn not_locked(args: &Lock, error: Error) -> Failure {
