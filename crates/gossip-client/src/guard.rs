@@ -138,7 +138,10 @@ impl LeaseGuard {
                 async move { Ok(client.renew(op, &run, &lease, options.lease).await?.believed_until) }
             }
         };
-        let due = client.now().after(timing.every);
+        // Count from when the lease was requested. After a slow response, less than `every` may be left of it.
+        let requested =
+            belief.until().before(options.lease.mul_f64(1.0 - client.options().drift_margin.clamp(0.0, 1.0)));
+        let due = requested.min(client.now()).after(timing.every);
         let keeper = tokio::spawn(keep(belief.clone(), timing, due, renew)).abort_handle();
         Ok(LeaseGuard { client: client.clone(), run, grant, belief, keeper, runtime: Handle::current() })
     }
