@@ -53,7 +53,6 @@ async fn waiters_get_the_lock_in_order_with_rising_fences_even_after_a_leader_ch
 #[tokio::test]
 async fn the_lock_of_a_crashed_holder_passes_to_a_waiter_and_cannot_be_taken_otherwise() {
     let cluster = Cluster::start(1, &[]).await;
-    cluster.at_newest_level().await;
     let client = &cluster.client;
     let never_renewed = LeaseOptions { every: Some(TEST_TIMEOUT), ..LeaseOptions::lease(Duration::from_secs(3)) };
     let old = client.lock_with("l", "old", never_renewed).await.unwrap();
