@@ -94,11 +94,11 @@ fn a_lock_that_was_released_by_someone_else_is_not_a_success() {
 #[test]
 fn the_command_decides_what_a_signal_means() {
     let fixture = Fixture::empty();
-    let script = "trap 'echo HUP >> got' HUP; trap 'echo USR1 >> got' USR1; trap 'exit 7' TERM
+    let script = "trap 'echo INT >> got' INT; trap 'echo USR1 >> got' USR1; trap 'exit 7' TERM
         echo $$ > pids; while :; do sleep 0.05; done";
     let holder = lock(&fixture, "", script).spawn().unwrap();
     fixture.pids(1);
-    for (sent, got) in [(Signal::SIGHUP, "HUP\n"), (Signal::SIGUSR1, "HUP\nUSR1\n")] {
+    for (sent, got) in [(Signal::SIGINT, "INT\n"), (Signal::SIGUSR1, "INT\nUSR1\n")] {
         signal(&holder, sent);
         until("the signal arrives", || fixture.file("got") == got);
     }
