@@ -67,10 +67,11 @@ fn a_store_with_another_listing_order_is_scanned_into_results_in_another_region(
     let mut keys: Vec<String> = (0..10).map(|number| format!("report/{number}")).chain(["report.rs".into()]).collect();
     keys.iter().for_each(|key| store.put(&format!("corpus/{key}"), "tok_0123456789abcdef"));
     keys.sort();
-    let expected: String = keys.iter().map(|key| format!("    s3://corpus/{key}:1:1\n")).collect();
+    let expected: Vec<String> = keys.iter().map(|key| format!("    s3://corpus/{key}:1:1")).collect();
     for results in [&[][..], &["--results", "s3://sec/audit"]] {
         let (code, report, errors) = scan(folder.path(), &store, &[&["s3://corpus"], results].concat());
-        assert!(code == 1 && report.contains(&expected), "{report}{errors}");
+        let places: Vec<&str> = report.lines().filter(|line| line.starts_with("    s3://")).collect();
+        assert!(code == 1 && places == expected, "{report}{errors}");
     }
 }
 
