@@ -22,6 +22,7 @@ async fn a_flood_of_claims_rejects_neither_holders_nor_other_tenants() {
     let metrics = free_addresses(3);
     let own = |name: &str| vec!["--metrics-listen".into(), metrics[name[1..].parse::<usize>().unwrap() - 1].clone()];
     let cluster = Cluster::start_as(3, &flags, None, own).await;
+    cluster.settled().await;
     let mut leases = Vec::new();
     for tenant in ["busy", "quiet"] {
         let client = cluster.client.for_tenant(tenant);

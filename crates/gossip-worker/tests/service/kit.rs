@@ -259,10 +259,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until the cluster has raised its level.
-    pub(crate) async fn at_newest_level(&self) {
-        let level = async || self.at(self.leader().await).status().await.map(|node| node.level);
-        until("the newest level", async || level().await == Ok(gossip_core::level::Level::NEWEST.0)).await;
+    /// Waits until the leader has raised the level and set the default quota. Until then, it adds log entries of its own.
+    pub(crate) async fn settled(&self) {
+        let quotas = async || self.client.get_quota(gossip_client::Consistency::Linearizable).await;
+        until("the default quota", async || quotas().await.is_ok_and(|read| read.value.cluster_quota.is_some())).await;
     }
 
     /// Creates the run, with shards that cover the whole key space.

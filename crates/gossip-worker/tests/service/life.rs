@@ -147,6 +147,7 @@ async fn a_watch_on_a_partitioned_node_ends() {
 #[tokio::test]
 async fn a_claim_waits_until_a_shard_is_released() {
     let cluster = Cluster::start(1, &[]).await;
+    cluster.settled().await;
     cluster.prepare(1).await;
     let client = &cluster.client;
     let grant = client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();

@@ -19,7 +19,7 @@ async fn wait_for_waiters(cluster: &Cluster, count: u64) {
 #[tokio::test]
 async fn waiters_get_the_lock_in_order_with_rising_fences_even_after_a_leader_change() {
     let cluster = Cluster::start(3, &[]).await;
-    cluster.at_newest_level().await;
+    cluster.settled().await;
     let options = LeaseOptions { wait: 2 * TEST_TIMEOUT, ..LeaseOptions::lease(2 * TEST_TIMEOUT) };
     let first = cluster.client.lock_with(NAME, "first", options).await.unwrap();
     let (holders, mut order) = unbounded_channel();

@@ -72,7 +72,7 @@ fn items(numbers: std::ops::Range<u32>) -> Vec<Vec<u8>> {
 #[tokio::test]
 async fn workers_converge_to_equal_shares_while_they_and_the_items_come_and_go() {
     let cluster = Cluster::start(1, &[]).await;
-    cluster.at_newest_level().await;
+    cluster.settled().await;
     let client = &cluster.client;
     client.create_pool(client.op_id(), RUN, Vec::new(), items(0..12)).await.unwrap();
     let shared = Shared::default();
@@ -101,7 +101,7 @@ async fn workers_converge_to_equal_shares_while_they_and_the_items_come_and_go()
 #[tokio::test]
 async fn a_wrong_request_names_its_cause_and_changes_nothing() {
     let cluster = Cluster::start(1, &[]).await;
-    cluster.at_newest_level().await;
+    cluster.settled().await;
     let client = &cluster.client;
     cluster.prepare(1).await;
     client.create_pool(client.op_id(), "p", Vec::new(), items(0..2)).await.unwrap();

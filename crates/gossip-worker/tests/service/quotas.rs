@@ -58,7 +58,7 @@ async fn a_full_tenant_is_refused_but_its_holders_and_other_tenants_are_served()
 async fn a_quota_of_one_tenant_is_lowered_and_restored_without_deleting_anything() {
     let cluster = Cluster::start(1, &[]).await;
     let client = &cluster.client;
-    until("the default quota", async || quotas(client).await.cluster_quota.is_some()).await;
+    cluster.settled().await;
     cluster.prepare(2).await;
     let set = async |bytes| {
         let quota = Amounts { bytes: Some(bytes), ..Amounts::default() };
@@ -84,7 +84,7 @@ async fn a_quota_of_one_tenant_is_lowered_and_restored_without_deleting_anything
 async fn an_idle_cluster_deletes_only_ended_runs_whose_retention_has_passed() {
     let cluster = Cluster::start(1, &[]).await;
     let client = &cluster.client;
-    until("the default quota", async || quotas(client).await.cluster_quota.is_some()).await;
+    cluster.settled().await;
     for run in ["ended", "kept", "live"] {
         client.create_run(client.op_id(), run, Vec::new()).await.unwrap();
         let retention = (run != "kept").then_some(Duration::from_secs(1));
