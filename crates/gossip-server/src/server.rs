@@ -78,6 +78,9 @@ struct Target<'a> {
     op_id: &'a str,
 }
 
+/// The result of a unary RPC.
+type Reply<T> = Result<Response<T>, Status>;
+
 /// A mutation's result and its position in the log.
 type MutationResult = (Answer, Option<v1::WriteInfo>);
 

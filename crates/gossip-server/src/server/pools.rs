@@ -5,12 +5,10 @@ use gossip_core::coordination::{Answer, Invalid, Item, Op, RunId, WorkerId};
 use gossip_proto::v1;
 use gossip_proto::v1::lock_service_server::LockService;
 use gossip_proto::v1::pool_service_server::PoolService;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
 use super::convert::{self, lease, wire_grant};
-use super::{ServiceState, Target, read_response, split_request, surprise, surprised_view};
-
-type Reply<T> = Result<Response<T>, Status>;
+use super::{Reply, ServiceState, Target, read_response, split_request, surprise, surprised_view};
 
 /// Implements `PoolService` and `LockService`.
 #[derive(Clone, Debug)]

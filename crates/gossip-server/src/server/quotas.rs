@@ -4,12 +4,10 @@ use gossip_core::coordination::answer::{Amounts, Query, View};
 use gossip_core::coordination::{Answer, Invalid, Op, QuotaChange, TenantId};
 use gossip_proto::v1;
 use gossip_proto::v1::quota_service_server::QuotaService;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
-use super::{Freshness, ServiceState, Target, convert, read_response, split_request, surprise, surprised_view};
+use super::{Freshness, Reply, ServiceState, Target, convert, read_response, split_request, surprise, surprised_view};
 use crate::auth::AuthContext;
-
-type Reply<T> = Result<Response<T>, Status>;
 
 /// Stands for the tenant or the run in a request that has none.
 const NO_NAME: &str = "-";

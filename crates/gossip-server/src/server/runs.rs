@@ -15,11 +15,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, wire_run};
-use super::{Freshness, ServiceState, Target, error, read_response, split_request, surprise, surprised_view};
+use super::{Freshness, Reply, ServiceState, Target, error, read_response, split_request, surprise, surprised_view};
 use crate::auth::AuthContext;
 use crate::memory::Reserved;
-
-type Reply<T> = Result<Response<T>, Status>;
 
 /// Changes within this interval are coalesced into one message.
 const WATCH_INTERVAL: Duration = Duration::from_millis(20);

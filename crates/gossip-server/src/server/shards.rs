@@ -4,12 +4,10 @@ use gossip_core::coordination::answer::{Query, View};
 use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId, WorkerId};
 use gossip_proto::v1;
 use gossip_proto::v1::shard_service_server::ShardService;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
 use super::convert::{self, cursor, lease, wire_child, wire_cursor, wire_grant, wire_shard};
-use super::{ServiceState, Target, read_response, split_request, surprise, surprised_view};
-
-type Reply<T> = Result<Response<T>, Status>;
+use super::{Reply, ServiceState, Target, read_response, split_request, surprise, surprised_view};
 
 /// Implements `ShardService`.
 #[derive(Clone, Debug)]
