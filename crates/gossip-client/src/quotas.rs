@@ -26,9 +26,9 @@ pub struct Amounts {
 pub struct TenantQuota {
     /// The tenant's name.
     pub tenant: String,
-    /// What the tenant has.
+    /// The tenant's current usage.
     pub used: Amounts,
-    /// What the tenant may have.
+    /// The tenant's limits.
     pub quota: Amounts,
 }
 

@@ -14,7 +14,7 @@ pub(crate) const MEMORY: &str = "memory";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a node needs besides its state: code, connections, the log and the database's cache.
+/// A node's memory overhead: code, connections, the log and the database's cache.
 const FIXED_BYTES: u64 = 160 << 20;
 const SMALLEST_QUOTA: u64 = 8 << 20;
 

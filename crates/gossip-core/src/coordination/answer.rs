@@ -206,7 +206,7 @@ pub struct QuotasView {
     pub more: bool,
 }
 
-/// What a pool's workers need to compute their shares.
+/// A pool's members and item counts, from which workers compute their shares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolView {
     /// The run's status.

@@ -18,7 +18,7 @@ use super::run::{Context, Run};
 use super::shard::{Root, Shard, Slot};
 use super::size;
 
-/// What a pool, or the run of a tenant's locks, has besides its shards.
+/// The members and pending deletions of a pool, or of the run of a tenant's locks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pool {
     pub(super) is_for_locks: bool,

@@ -11,7 +11,7 @@ use super::run::Run;
 use super::size;
 use super::state::{Data, State, Tenant};
 
-/// What the state's sums and indexes have recorded about a run.
+/// A run's contribution to the usage totals and to the index of expiries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Footprint {
     shards: u64,

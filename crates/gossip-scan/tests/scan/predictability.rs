@@ -1,4 +1,4 @@
-//! What the built-in rules always report, what they never report, and in which order.
+//! Required findings, excluded values and report order for the built-in rules.
 
 use crate::assignments::{ALPHANUMERIC, find, random_text};
 use crate::sandbox::{Sandbox, token};

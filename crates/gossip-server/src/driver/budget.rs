@@ -33,7 +33,7 @@ pub(super) struct Budget {
     peers: Arc<Semaphore>,
 }
 
-/// What an admitted request has reserved.
+/// The reservations of an admitted request.
 #[derive(Debug)]
 pub(super) struct Permit {
     pub(super) bytes: Reserved,

@@ -37,7 +37,7 @@ impl Lane {
     pub(crate) const UNKNOWN: Lane = Lane(Kind::Undecoded, 0);
 
     fn new(kind: Kind, name: impl Hash) -> Self {
-        // The key is random, so nobody can choose a name that collides with another tenant's.
+        // The key is random, so a caller cannot choose a name that collides with another tenant's.
         static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
         Lane(kind, HASHER.hash_one(name))
     }

@@ -21,7 +21,7 @@ pub(crate) struct Shares {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What each lane uses, and how much of that is included in `total`.
+    /// The usage of each lane, and the part of it that is included in `total`.
     lanes: BTreeMap<Lane, (MemoryBudget, u64)>,
     total: u64,
     requests_until_count: usize,
@@ -77,7 +77,7 @@ impl Shares {
         })
     }
 
-    /// What all lanes use together.
+    /// The total usage of all lanes.
     pub(crate) fn used(&self) -> u64 {
         self.lock().lanes.values().map(|(used, _)| used.used()).sum()
     }

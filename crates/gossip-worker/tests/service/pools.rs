@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use crate::kit::{Cluster, RUN, TEST_TIMEOUT, until};
 
-/// What the workers did, as they saw it.
+/// The owners and starts that the workers observed.
 #[derive(Debug, Default)]
 struct Record {
     owners: BTreeMap<Vec<u8>, String>,
