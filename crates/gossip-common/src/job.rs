@@ -4,10 +4,13 @@
 //! decimal digits. A shard's cursor is the position of its next item, and the cursor's token is a [`ShardState`]. A failed item is
 //! split off into a shard of its own, which is then parked.
 
-use std::fmt;
+mod state;
+
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
+
+pub use state::*;
 
 /// The format version of the records in this module, and of a stored item list.
 pub const FORMAT: u32 = 1;
@@ -75,108 +78,6 @@ impl Job {
     /// does not belong to this job, which can happen after a manual split or checkpoint.
     pub fn remaining(&self, start: &[u8], end: &[u8], cursor: Option<&[u8]>) -> Option<Range<u64>> {
         Some(self.position(cursor.unwrap_or(start))?..self.position(end)?)
-    }
-}
-
-/// The attempts and failures of the item at a shard's cursor.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ShardState {
-    /// Set while a worker runs the item. If the next holder finds it set, that worker died or lost its lease.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub running: Option<Running>,
-    /// How many workers died while they ran the item.
-    pub crashes: u32,
-    /// The last failure.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub failure: Option<ItemFailure>,
-    /// The worker processes on which the item failed and whose machines are not yet known to be healthy.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub failed_on: Vec<FailedOn>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Running {
-    pub worker: String,
-    /// A random id of the worker's process.
-    pub process: u64,
-    /// The size of the batch.
-    pub items: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailedOn {
-    pub worker: String,
-    pub process: u64,
-    /// How many commands had succeeded in that process.
-    pub successes: u64,
-    /// How many commands that process had started.
-    pub started: u64,
-}
-
-impl ShardState {
-    /// Keeps the encoded state within the size limit of a cursor token.
-    pub const MAX_FAILED_ON: usize = 32;
-
-    pub fn add_failed_on(&mut self, entry: FailedOn) {
-        self.failed_on.retain(|other| other.process != entry.process);
-        self.failed_on.push(entry);
-        self.failed_on.drain(..self.failed_on.len().saturating_sub(Self::MAX_FAILED_ON));
-    }
-
-    /// Decodes a cursor's token. A token in any other format yields an empty state.
-    pub fn decode(token: &[u8]) -> ShardState {
-        serde_json::from_slice(token).unwrap_or_default()
-    }
-
-    pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a shard state is always serializable")
-    }
-}
-
-/// Why an item was parked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ItemFailure {
-    /// The item as text, or `FROM..TO` for several.
-    pub item: String,
-    pub worker: String,
-    pub tries: u32,
-    pub cause: Cause,
-    /// The last lines of the command's stderr, as plain text.
-    pub stderr: Vec<String>,
-}
-
-/// How the last attempt ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Cause {
-    ExitCode(i32),
-    /// The signal's name.
-    Signal(String),
-    /// The command ran longer than `--stall`.
-    Stalled,
-    /// The worker died or lost its lease.
-    WorkerDied,
-    NotStarted(String),
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Cause::ExitCode(code) => write!(f, "exit code {code}"),
-            Cause::Signal(name) => write!(f, "killed by {name}"),
-            Cause::Stalled => f.write_str("stalled"),
-            Cause::WorkerDied => f.write_str("the worker died"),
-            Cause::NotStarted(error) => f.write_str(error),
-        }
-    }
-}
-
-impl fmt::Display for ItemFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unit = if self.tries == 1 { "try" } else { "tries" };
-        write!(f, "{}: {} after {} {unit}", self.item, self.cause, self.tries)?;
-        self.stderr.last().map_or(Ok(()), |line| write!(f, ": {line}"))
     }
 }
 

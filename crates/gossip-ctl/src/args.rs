@@ -6,6 +6,7 @@ mod quota;
 mod run;
 #[cfg(test)]
 mod tests;
+mod work;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,11 +17,12 @@ use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 
 use super::parse::{self, Key, Limit, Retention, ShardArg};
 use job::WORK_HELP;
-pub use job::{JobInput, Selection, Work};
+pub use job::{JobInput, Selection};
 use lock::LOCK_HELP;
 pub use lock::Lock;
 pub use quota::{QuotaCommand, SetQuota};
 pub use run::{Create, PoolItems};
+pub use work::Work;
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 const AFTER_HELP: &str = "\
