@@ -131,6 +131,8 @@ pub enum Command {
     Members,
     #[command(flatten)]
     Cluster(ClusterCommand),
+    /// Check that all nodes have the same state
+    Digest(crate::digest::Args),
     /// Test under load whether the machines are fast enough
     Check(Check),
     /// Back up the cluster, for `gossip-worker restore`
@@ -347,6 +349,8 @@ pub enum RunCommand {
     Call(RunCall),
     #[command(flatten)]
     Job(JobCommand),
+    /// Print the output that `work --results` has stored: each item once, in input order
+    Results(crate::results::Args),
     /// Print a run's changes until it ends
     Watch { run: String },
 }

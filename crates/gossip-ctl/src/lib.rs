@@ -8,6 +8,7 @@ mod call;
 mod certs;
 mod check;
 mod create;
+mod digest;
 mod failure;
 mod job;
 mod locks;
@@ -18,6 +19,7 @@ mod parse;
 mod pool;
 mod quota;
 mod ranges;
+mod results;
 pub mod show;
 mod work;
 
@@ -143,6 +145,8 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
             print(out, &global, &report)?;
             return is_fast.then_some(()).ok_or(Failure::TooSlow);
         }
+        Command::Digest(command) => return digest::compare(&client()?, &global, command, out).await,
+        Command::Run(RunCommand::Results(command)) => return results::print(&client()?, &global, command, out).await,
         Command::Backup { file } => return backup::backup(&client()?, &global, &file, out).await,
         Command::Certs(command) => return certs::certs(&global, &command, out),
         Command::Cluster(command) => Call::Cluster(command),

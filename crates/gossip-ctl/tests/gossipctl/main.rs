@@ -3,7 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod fixture;
+mod job_commands;
 mod job_failures;
+mod job_inputs;
+mod job_reports;
 mod jobs;
 mod locks;
 mod pools;

@@ -25,6 +25,11 @@ impl Items {
         }
     }
 
+    /// An item's columns by name, or its JSON value. `None` for a plain item.
+    pub(super) fn fields(&self, _position: u64) -> Option<serde_json::Value> {
+        None
+    }
+
     /// The display name of these items, for messages and `run failed`.
     pub(super) fn name(&self, positions: &Range<u64>) -> String {
         let text = |position| self.value(position).to_string_lossy().chars().take(MAX_NAME).collect::<String>();
