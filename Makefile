@@ -16,7 +16,8 @@ build: ## Build the release binaries
 	$(BUILD)
 
 # The scanner takes a quarter of the build time, and only one workload needs it. With --tls, gossipctl creates the certificates.
-BESIDE = $(if $(findstring scan,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS))$(findstring job,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossipctl)
+WORDS  = $(subst =, ,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD))
+BESIDE = $(if $(findstring scan,$(WORDS)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS))$(findstring job,$(WORDS))$(filter lock rebalance,$(WORDS)),--bin gossipctl)
 
 # The default run is light, and optimizing takes most of a first build. So it uses the build of `cargo test`, unless there is a release build.
 VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,dev)

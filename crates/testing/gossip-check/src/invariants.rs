@@ -9,6 +9,8 @@ pub(crate) mod coverage;
 mod g1;
 pub(crate) mod g2;
 mod jobs;
+mod lock;
+mod pool;
 mod s1;
 mod s6;
 pub(crate) mod s9;
@@ -101,14 +103,17 @@ impl Invariant {
 
     /// Checks the part that the model does not cover.
     pub(crate) fn check(self, facts: &Facts<'_>) -> Tally {
-        match self {
+        let mut tally = match self {
             Self::S1 => s1::check(facts),
             Self::S4 => jobs::check(facts, self, Tally::default()),
             Self::S6 => s6::check(facts),
             Self::S9 => s9::check(facts),
             Self::G1 => g1::check(facts),
             _ => Tally::default(),
-        }
+        };
+        lock::check(facts, self, &mut tally);
+        pool::check(facts, self, &mut tally);
+        tally
     }
 }
 

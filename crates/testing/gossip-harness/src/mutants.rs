@@ -10,7 +10,7 @@
 
 use crate::schedule::{Action, FaultTarget, LinkFault, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::workload::Kind;
-use crate::{job, scan};
+use crate::{job, lock, scan};
 
 /// A planted bug, the run that catches it, and the expected violation.
 #[derive(Clone, Copy, Debug)]
@@ -150,6 +150,9 @@ pub const ALL: &[Planted] = &[
         ..with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"]))
     },
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
+    always(row(lock::IGNORES_FENCE, Kind::Lock, Nemesis::None, &["S2"])),
+    // The item must be added again and claimed while its last owner still works.
+    Planted { min_time_limit: 20, ..row("removal-ends-lease", Kind::Rebalance, Nemesis::None, &["S1"]) },
 ];
 
 /// The nemeses that are not needed to catch any planted bug, each with the reason for keeping it.
@@ -168,8 +171,13 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
     (Nemesis::Combined, "each of its faults has its own planted bug; this nemesis looks for unknown bugs"),
 ];
 
-/// Whether a bug is planted in the nodes, and not in the scanner or `gossipctl`.
+/// Whether a bug is planted in the nodes, and not in the programs that use them.
 pub fn is_node_bug(name: &str) -> bool {
+    is_jepsen_bug(name) && name != lock::IGNORES_FENCE
+}
+
+/// Whether the Jepsen tier can plant a bug. It cannot plant those of the scanner and of `gossipctl`.
+pub fn is_jepsen_bug(name: &str) -> bool {
     !scan::is_of_scanner(name) && !job::is_job_bug(name)
 }
 

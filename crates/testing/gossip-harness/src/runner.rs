@@ -2,7 +2,7 @@
 //! reports.
 
 mod finish;
-mod jobs;
+mod programs;
 mod results;
 mod stage;
 
@@ -200,9 +200,7 @@ impl Run {
             tls: shared.tls.clone(),
             recorder: shared.recorder.clone(),
             process: i64::try_from(process)?,
-            // Process numbers are assigned to the workers, then the clients that finish remaining shards, the scanners and the
-            // watcher.
-            step: i64::try_from(spec.concurrency + CLOSERS + 2)?,
+            step: process_step(spec)?,
             lease,
             seed: spec.seed,
             rate: spec.rate,
@@ -265,6 +263,12 @@ impl Run {
         let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 1, CLOSING_LEASE, options)?;
         Ok(Some(Watcher::new(caller, shared.nodes.clone(), interval)))
     }
+}
+
+/// Process numbers are assigned to the workers, then the clients that finish remaining shards, the real programs and the watcher.
+/// Each adds this step to get a new one.
+fn process_step(spec: &Spec) -> Result<i64> {
+    Ok(i64::try_from(spec.concurrency + CLOSERS + 2)?)
 }
 
 /// Checks a stored run again and rewrites its reports.

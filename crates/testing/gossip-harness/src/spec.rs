@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::schedule::{Nemesis, Planner, Schedule, Shape};
 use crate::workload::Kind;
-use crate::{job, power_loss, scan};
+use crate::{gossipctl, job, lock, power_loss, scan};
 
 /// A stored schedule that a run repeats.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,8 +94,8 @@ impl Spec {
         if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
             return Err(format!("--worker {}: the gossip-scan in the same folder does not run", binary.display()));
         }
-        let gossipctl = job::binary(&binary);
-        if self.workload == Kind::JobWithFailures && !ask("--worker", &gossipctl, &["--version"])?.status.success() {
+        let gossipctl = gossipctl::binary(&binary);
+        if self.workload.uses_gossipctl() && !ask("--worker", &gossipctl, &["--version"])?.status.success() {
             return Err(format!("--worker {}: the gossipctl in the same folder does not run", binary.display()));
         }
         self.probe_mutant()
@@ -103,7 +103,9 @@ impl Spec {
 
     /// The planted bug that needs a special build. `None` for a bug that the harness injects itself.
     pub fn compiled_mutant(&self) -> Option<&String> {
-        self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_none())
+        self.mutant
+            .as_ref()
+            .filter(|mutant| power_loss::missing_sync(mutant).is_none() && *mutant != lock::IGNORES_FENCE)
     }
 
     /// Checks that the binary supports the planted bug, if there is one.
@@ -115,7 +117,7 @@ impl Spec {
         let binary = self.binary()?;
         let (binary, command) = match mutant {
             _ if scan::is_of_scanner(mutant) => (scan::binary(&binary), &["work"][..]),
-            _ if job::is_job_bug(mutant) => (job::binary(&binary), &["work"][..]),
+            _ if job::is_job_bug(mutant) => (gossipctl::binary(&binary), &["work"][..]),
             _ => (binary, &[][..]),
         };
         let answer = ask("--worker", &binary, &[command, &["--mutant", mutant, "--help"]].concat())?;
@@ -165,6 +167,14 @@ impl Spec {
         {
             return Err(format!("--mutant {mutant}: needs --workload job-with-failures"));
         }
+        if self.mutant.as_deref() == Some(lock::IGNORES_FENCE) && self.workload != Kind::Lock {
+            return Err(format!("--mutant {}: needs --workload lock", lock::IGNORES_FENCE));
+        }
+        if self.old_bin.is_some() && matches!(self.workload, Kind::Lock | Kind::Rebalance) {
+            return Err(format!(
+                "--workload {workload}: cannot be used with --old-bin, because it needs every node upgraded"
+            ));
+        }
         let least = self.workload.min_concurrency();
         if self.concurrency < least {
             return Err(format!("--concurrency {}: {workload} needs at least {least}", self.concurrency));
@@ -203,7 +213,7 @@ impl Spec {
             return Err("--overlap: needs --planner 2 or later if the list includes combined".into());
         }
         self.check_time_limit()?;
-        if let Some(mutant) = self.mutant.as_ref().filter(|_| self.compiled_mutant().is_none())
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_some())
             && !self.schedule().loses_power()
         {
             return Err(format!("--mutant {mutant}: needs --nemesis power-loss"));

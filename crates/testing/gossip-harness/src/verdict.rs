@@ -211,6 +211,13 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
     if workload == Kind::JobWithFailures {
         wanted.extend([any(&["split-job"]), any(&["break-worker"])]);
     }
+    if workload == Kind::Lock {
+        wanted.push(RequiredEvent::Success("read-set".into()));
+        wanted.push(RequiredEvent::Refusal { f: "update-set".into(), reason: "stale-fence".into() });
+    }
+    if workload == Kind::Rebalance {
+        wanted.extend(["change-pool", "read-owners", "read-journal"].map(|f| RequiredEvent::Success(f.into())));
+    }
     if workload.lets_leases_run_out() {
         let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
         wanted.push(if stalls {

@@ -13,8 +13,10 @@ mod gossip_convergence;
 mod job_with_failures;
 mod keys;
 mod lease_exclusivity;
+mod lock;
 mod process_pause;
 mod reads;
+mod rebalance;
 mod rotation;
 mod scan_exactly_once;
 mod session;
@@ -107,6 +109,8 @@ workloads! {
     FullLifecycle: full_lifecycle,
     ScanExactlyOnce: scan_exactly_once,
     JobWithFailures: job_with_failures,
+    Lock: lock,
+    Rebalance: rebalance,
 }
 
 impl Kind {
@@ -144,6 +148,11 @@ impl Kind {
     pub fn required(self) -> Vec<Invariant> {
         use Invariant as I;
         [&[I::S1, I::S2, I::S4, I::S6, I::S7, I::S8][..], self.workload().required].concat()
+    }
+
+    /// Whether the workload runs real `gossipctl` processes.
+    pub fn uses_gossipctl(self) -> bool {
+        matches!(self, Kind::JobWithFailures | Kind::Lock | Kind::Rebalance)
     }
 
     /// Whether the verdict is unknown unless a lease expires.

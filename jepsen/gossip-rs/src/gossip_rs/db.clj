@@ -61,7 +61,7 @@
   [test node]
   (let [{:keys [joined? data test-flags]} (state test node)
         test-flags (concat test-flags
-                           (when (and (:mutant test) (not (:missing-sync? test)))
+                           (when (and (:mutant test) (not (:harness-mutant? test)))
                              ["--mutant" (:mutant test)]))]
     (concat ["--id" node
              "--listen" (str "0.0.0.0:" connection/port)

@@ -4,6 +4,8 @@
    [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.certs :as certs]
+   [gossip-rs.client.connection :as connection]
+   [gossip-rs.programs :as programs]
    [gossip-rs.remote :as remote]
    [jepsen.control :as c])
   (:import
@@ -52,6 +54,23 @@
        (c/su (c/upload (.getCanonicalPath (io/file file)) cached)))
      (sh "install -D " cached " " (path name))
      nil)))
+
+(defn install-script!
+  "Installs a script of the folder `resources` in `dir`."
+  [name]
+  (c/su (c/upload-resource! name (path name))
+        (c/exec :chmod "+x" (path name))))
+
+(defn install-gossipctl!
+  [test]
+  (install! (programs/beside (:bin test) "gossipctl")))
+
+(defn gossipctl
+  "A `gossipctl` command, in the tenant of the real workers."
+  [test & arguments]
+  ["gossipctl" "--tenant" "jobs"
+   "--endpoints" (connection/endpoints test (:nodes test))
+   arguments])
 
 (defn command-line
   "The shell command for an installed client program, which must run in `dir`.

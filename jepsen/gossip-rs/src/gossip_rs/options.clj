@@ -97,7 +97,7 @@
     :default-desc "gossip-worker"]
    [nil "--old-bin FILE" "The older server, with which the nemesis upgrade begins"
     :validate [programs/executable? "is not an executable file"]]
-   [nil "--shared FOLDER" "A folder that all nodes share, for scans"
+   [nil "--shared FOLDER" "A folder that all nodes share, for scans, locks and pools"
     :default "/shared"]
    [nil "--tls" "Use TLS, with certificates created for this run"]
    [nil "--leave-db-running" "Leave the nodes running at the end"

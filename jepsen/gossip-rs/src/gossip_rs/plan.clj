@@ -68,15 +68,19 @@
 
 ;; Programs
 
+(def ^:private workload-programs
+  {"job-with-failures" "gossipctl"
+   "lock"              "gossipctl"
+   "rebalance"         "gossipctl"
+   "scan-exactly-once" "gossip-scan"})
+
 (defn- require-programs!
   [{:keys [bin tls]} workloads]
   (when-not (programs/executable? bin)
     (usage-error! "--bin " bin ": is not an executable file. Run `make build`"))
-  (doseq [[user needed? name]
-          [["--tls" tls "gossipctl"]
-           ["job-with-failures" (some #{"job-with-failures"} workloads) "gossipctl"]
-           ["scan-exactly-once" (some #{"scan-exactly-once"} workloads) "gossip-scan"]]
-          :when (and needed? (not (programs/executable? (programs/beside bin name))))]
+  (doseq [[user name] (cond-> (select-keys workload-programs workloads)
+                        tls (assoc "--tls" "gossipctl"))
+          :when       (not (programs/executable? (programs/beside bin name)))]
     (usage-error! user " needs " name " beside " bin ". Run `make build`")))
 
 ;; Plans

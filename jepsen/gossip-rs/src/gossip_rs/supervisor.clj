@@ -10,8 +10,7 @@
 
 (defn install!
   []
-  (c/su (c/upload-resource! program (node/path program))
-        (c/exec :chmod "+x" (node/path program))))
+  (node/install-script! program))
 
 (defn start!
   "Starts a worker in the background. Options:
@@ -34,10 +33,14 @@
                          "cat " file " 2>/dev/null || true"))))
 
 (defn stop!
-  "Kills the workers whose names start with `prefix`, without a restart."
-  [prefix]
-  (node/sh "for pid in $(pgrep -f '^/bin/sh ./" program " " prefix "'); do "
-           "kill -STOP $pid; pkill -KILL -P $pid; kill -KILL $pid; done; true"))
+  "Signals the workers whose names start with `prefix`, by default with KILL. They
+  are not restarted."
+  ([prefix]
+   (stop! prefix "KILL"))
+  ([prefix signal]
+   (node/sh "for pid in $(pgrep -f '^/bin/sh ./" program " " prefix "'); do "
+            "kill -STOP $pid; pkill -" signal " -P $pid; pkill -CONT -P $pid; "
+            "kill -KILL $pid; done; true")))
 
 (defn script
   "A script that applies a node's fault to its workers. `action` is :kill, :start,

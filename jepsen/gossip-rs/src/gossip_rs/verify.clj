@@ -93,7 +93,7 @@
     :beginnings        for each step that ends a fault, the step that began it
     :max-extension-s   how much longer the load may run if the nemesis is late
     :records-syncs?    whether the nodes need disks that can lose power or be slow
-    :missing-sync?     whether the planted bug is in the disk, not the program
+    :harness-mutant?   whether the planted bug is in the test, not the program
     :rules             the version of the pass criteria
     :must-overlap?     whether two node faults must overlap
     :drift-margin-ppm  how early a holder stops relying on its lease

@@ -39,7 +39,9 @@ pub(crate) fn is_of_service(f: &str) -> bool {
 
 /// Whether any check uses this call.
 pub(crate) fn is_judged(f: &str) -> bool {
-    is_of_service(f) || matches!(f, "section" | "wait" | "publish" | "read-view" | "plant" | "read-report" | "read-job")
+    is_of_service(f)
+        || matches!(f, "section" | "wait" | "publish" | "read-view" | "plant" | "read-report" | "read-job")
+        || matches!(f, "update-set" | "read-set" | "change-pool" | "read-owners" | "read-journal")
 }
 
 pub(crate) fn is_terminal(status: &str) -> bool {

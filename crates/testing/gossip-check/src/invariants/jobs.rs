@@ -64,9 +64,7 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
 
 #[cfg(test)]
 mod tests {
-    use crate::facts::Facts;
-    use crate::history;
-    use crate::invariants::Invariant;
+    use crate::invariants::tests::messages;
 
     fn violations(kind: &str, outcome: &str) -> Vec<String> {
         let job = r#":job "j" :items ["a" "b" "c"] :bad ["b"]"#;
@@ -74,14 +72,7 @@ mod tests {
             "{{:process 0 :type :invoke :f :read-job :time 1 :value {{{job}}}}}\n\
              {{:process 0 :type :{kind} :f :read-job :time 2 :value {{{job} {outcome}}}}}"
         );
-        let ops = history::read_str(&text).unwrap();
-        let facts = Facts::new(&ops, None).unwrap();
-        let mut messages = Vec::new();
-        for invariant in [Invariant::S4, Invariant::S6] {
-            let violations = invariant.check(&facts).violations;
-            messages.extend(violations.iter().map(|violation| format!("{invariant} {}", violation.message)));
-        }
-        messages
+        messages(&text)
     }
 
     #[test]

@@ -230,3 +230,13 @@ fn failed_fault_does_not_count() {
     assert_eq!(verdict.validity, Validity::Unknown);
     assert_eq!(verdict.check(Faults).unwrap().note.as_deref(), Some("no kill took effect"));
 }
+
+/// The violations in a history that need no model, each after its invariant's id.
+pub(super) fn messages(history: &str) -> Vec<String> {
+    let ops = crate::history::read_str(history).unwrap();
+    let facts = crate::facts::Facts::new(&ops, None).unwrap();
+    let of = |id: super::Invariant| {
+        id.check(&facts).violations.into_iter().map(move |found| format!("{id} {}", found.message))
+    };
+    super::Invariant::CATALOGUE.into_iter().flat_map(of).collect()
+}

@@ -44,7 +44,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         format!(":planner {}", or_nil(planner.map(|version| version.to_string()))),
         format!(":must-overlap? {}", spec.must_overlap()),
         format!(":records-syncs? {}", run.schedule().records_syncs()),
-        format!(":missing-sync? {}", spec.mutant != spec.compiled_mutant().cloned()),
+        format!(":harness-mutant? {}", spec.mutant != spec.compiled_mutant().cloned()),
         format!(":max-extension-s {}", spec.max_extension().as_secs()),
         format!(":drift-margin-ppm {}", gossip_check::DRIFT_MARGIN_PPM),
         format!(":lease-lost {}", reasons(|row| row.lease_lost)),

@@ -1,69 +1,28 @@
 //! The `gossipctl` processes of one job: its workers, and a `wait` that reports its end.
 
-use std::fs;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use anyhow::Result;
 
-use anyhow::{Context, Result};
-
+use super::is_job_bug;
 use super::list::{BROKEN, HEALTHY};
-use super::{ONLY_FAILURES_REMAIN, Settings};
-use crate::cluster::{Process, Watchdog};
+use crate::gossipctl::{Settings, Supervised};
 
 /// Each worker's name and script. The broken worker starts first, so that it gets a shard.
 const WORKERS: [(&str, &str); 4] = [("w1-broken", BROKEN), ("w2", HEALTHY), ("w3", HEALTHY), ("w4", HEALTHY)];
 
 const WORK_FLAGS: [&str; 8] = ["--lease", "4s", "--tries", "3", "--stall", "1500ms", "--grace", "200ms"];
 
-/// A process that fails is restarted after this delay, as a service manager would do.
-const RESTART_DELAY: Duration = Duration::from_secs(1);
-
-/// The exit code of a panic.
-const PANIC: i32 = 101;
-
-#[derive(Debug)]
-struct Supervised {
-    process: Process,
-    restart_at: Option<Instant>,
-}
-
-impl Supervised {
-    /// Restarts the process after a failure. Returns its exit code if it has just reported the job's outcome.
-    async fn poll(&mut self, panics: &mut Vec<String>) -> Result<Option<i32>> {
-        if self.restart_at.take_if(|at| *at <= Instant::now()).is_some() {
-            self.process.start()?;
-        }
-        match self.process.ended(Duration::from_millis(1)).await {
-            None => {}
-            Some((code @ Some(0 | ONLY_FAILURES_REMAIN), _)) => return Ok(code),
-            Some((code, last_line)) => {
-                panics.extend((code == Some(PANIC)).then(|| format!("gossipctl panicked: {last_line}")));
-                self.restart_at = Some(Instant::now() + RESTART_DELAY);
-            }
-        }
-        Ok(None)
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct Processes(Vec<Supervised>);
 
 impl Processes {
-    pub(super) fn start(settings: &Settings, job: &str, watchdog: &Arc<Watchdog>) -> Result<Self> {
-        let mutant: Vec<&str> = settings.mutant.iter().flat_map(|mutant| ["--mutant", mutant]).collect();
+    pub(super) fn start(settings: &Settings, job: &str) -> Result<Self> {
+        let mutant = settings.mutant.iter().filter(|mutant| is_job_bug(mutant));
+        let mutant: Vec<&str> = mutant.flat_map(|mutant| ["--mutant", mutant]).collect();
         let workers = WORKERS.map(|(name, script)| {
             let command = ["--", "sh", "-c", script, "sh", "{}"];
             (name, [&["work", job, "--worker", name][..], &WORK_FLAGS, &mutant, &command].concat())
         });
-        let start = |(name, arguments): (&str, Vec<&str>)| {
-            let arguments = settings.arguments(&arguments);
-            let log = log_file(settings, name);
-            let mut process = Process::new(name.into(), settings.binary.clone(), arguments, log, Arc::clone(watchdog));
-            process.set_environment(settings.environment.clone());
-            process.start()?;
-            Ok(Supervised { process, restart_at: None })
-        };
+        let start = |(name, arguments): (&str, Vec<&str>)| settings.start(name, &arguments, &format!("{name}.log"));
         workers.into_iter().chain([("wait", vec!["wait", job])]).map(start).collect::<Result<_>>().map(Processes)
     }
 
@@ -86,16 +45,7 @@ impl Processes {
     }
 }
 
-fn log_file(settings: &Settings, name: &str) -> PathBuf {
-    settings.folder.join(format!("{name}.log"))
-}
-
 /// Everything that the workers have written, for all jobs.
 pub(super) fn output(settings: &Settings) -> Result<String> {
-    let read = |(name, _): &(&str, &str)| {
-        let log = log_file(settings, name);
-        let bytes = fs::read(&log).with_context(|| format!("reading {}", log.display()))?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned() + "\n")
-    };
-    WORKERS.iter().map(read).collect()
+    WORKERS.iter().map(|(name, _)| Ok(settings.read(&format!("{name}.log"))? + "\n")).collect()
 }

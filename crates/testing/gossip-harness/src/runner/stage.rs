@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-use super::jobs::JobTask;
+use super::programs::Programs;
 use super::{CLOSERS, Run, Shared, finish};
 use crate::cluster::{Cluster, Node, NodeEnded};
 use crate::events::{Event, Events};
@@ -101,7 +101,7 @@ impl<'a> Stage<'a> {
             over: shared.over.subscribe(),
         });
         let begun = Instant::now();
-        let jobs = JobTask::start(spec, &self.cluster, &self.recorder, &self.folder)?;
+        let programs = Programs::start(spec, &self.cluster, &self.recorder, &self.folder, LIVENESS)?;
         let mut nemesis =
             Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
         let faults = async {
@@ -149,10 +149,10 @@ impl<'a> Stage<'a> {
         let closing = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
         closing.drive(&mut closers).await;
         closing.final_reads(&mut closers[0]).await;
-        if let Some(jobs) = jobs {
-            progress.print("finishing the last job and reading all outcomes");
-            let finished = jobs.finish(LIVENESS, &mut self.diagnostics).await;
-            self.diagnostics.harness.extend(finished.err().map(|error| format!("the jobs: {error:#}")));
+        if let Some(programs) = programs {
+            progress.print("letting the gossipctl processes finish, and reading their outcomes");
+            let finished = programs.finish(&mut self.diagnostics).await;
+            self.diagnostics.harness.extend(finished.err().map(|error| format!("the gossipctl processes: {error:#}")));
         }
         if let Some(scanning) = load.scanning(&mut self.diagnostics).await {
             progress.print("finishing the last scan and reading all reports");
@@ -264,8 +264,8 @@ struct Load {
 impl Load {
     fn start(run: &Run, shared: &Shared, scanning: Option<Scanning>) -> Result<Load> {
         let mut workers = JoinSet::new();
-        // Leaves CPU time for scanners and jobs.
-        let has_processes = scanning.is_some() || run.spec.workload == Kind::JobWithFailures;
+        // Leaves CPU time for scanners and gossipctl.
+        let has_processes = scanning.is_some() || run.spec.workload.uses_gossipctl();
         let rate = if has_processes { run.spec.rate / 10.0 } else { run.spec.rate };
         let pace = std::sync::Arc::new(RateLimiter::new(rate));
         for worker in run.workers(shared)? {

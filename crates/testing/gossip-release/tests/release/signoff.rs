@@ -41,7 +41,7 @@ fn a_sign_off_with_every_run_is_valid() {
     let checkout = passed();
     checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
     let document = checkout.read("signoff-1.0.0.md");
-    let bugs = mutants::ALL.iter().filter(|bug| mutants::is_node_bug(bug.name)).count();
+    let bugs = mutants::ALL.iter().filter(|bug| mutants::is_jepsen_bug(bug.name)).count();
     for line in [
         "| verdict | **valid** |",
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),

@@ -7,9 +7,7 @@
   records each job's outcome for `gossip-verify` to check."
   (:require
    [clojure.string :as str]
-   [gossip-rs.client.connection :as connection]
    [gossip-rs.node :as node]
-   [gossip-rs.programs :as programs]
    [gossip-rs.random :as random]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
@@ -55,12 +53,6 @@
              (slow i)     (str "slow-" i)
              :else        (str "item-" i))))))
 
-(defn- gossipctl
-  [test & arguments]
-  ["gossipctl" "--tenant" "jobs"
-   "--endpoints" (connection/endpoints test (:nodes test))
-   arguments])
-
 (defn- start-job!
   [jobs test {:keys [job]}]
   (let [nodes (:nodes test)
@@ -71,10 +63,10 @@
                                      {:name        name
                                       :log         log
                                       :final-codes final-codes
-                                      :command     (gossipctl test arguments)})))]
+                                      :command     (node/gossipctl test arguments)})))]
     (c/with-node test (first nodes)
       (c/su (cu/write-file! (str/join "\n" (items (:test-seed test) job)) file))
-      (node/run-program test (gossipctl test "run" "create" job "--lines" file)))
+      (node/run-program test (node/gossipctl test "run" "create" job "--lines" file)))
     (doseq [[[worker script] node] (map vector workers (cycle (reverse nodes)))]
       (start node (str job "-" worker)
              "work" job "--worker" worker
@@ -105,14 +97,14 @@
 
 (defn- failed-items
   [test job]
-  (->> (node/run-program test (gossipctl test "--json" "run" "failed" job))
+  (->> (node/run-program test (node/gossipctl test "--json" "run" "failed" job))
        (re-seq #"\"item\":\s*\"([^\"]*)\"")
        (mapv second)))
 
 (defn- exit-code-after-skip
   [test job]
-  (node/run-program test (gossipctl test "run" "skip" job))
-  (node/exit-code test (gossipctl test "wait" job)))
+  (node/run-program test (node/gossipctl test "run" "skip" job))
+  (node/exit-code test (node/gossipctl test "wait" job)))
 
 (defn- read-job!
   [jobs events test {:keys [job]}]
@@ -165,5 +157,5 @@
                        :await-job (node/handler (partial await-job! jobs))
                        :read-job  (node/handler (partial read-job! jobs events))}
      :setup-node      (fn [test _]
-                        (node/install! (programs/beside (:bin test) "gossipctl")))
+                        (node/install-gossipctl! test))
      :events          (fn [] @events)}))

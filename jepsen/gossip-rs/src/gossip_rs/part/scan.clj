@@ -7,20 +7,15 @@
   once (S9). The nodes need a shared folder for the files and the results."
   (:require
    [clojure.edn :as edn]
-   [clojure.string :as str]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.node :as node]
    [gossip-rs.programs :as programs]
+   [gossip-rs.shared :as shared]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
-   [jepsen.core :as jepsen]
    [jepsen.generator :as gen]))
 
 (def ^:private lease-s 2)
-
-(defn- path
-  [test & names]
-  (str/join "/" (list* (:shared test) "gossip-jepsen-scans" names)))
 
 (defn- cluster-flag
   [test]
@@ -33,25 +28,12 @@
 
 ;; Setup
 
-(defn- sees-all-nodes?
-  "Whether this node sees a file from each node in the shared folder."
-  [test node required?]
-  (let [markers (map #(path test (str "node-" %)) (:nodes test))]
-    (when (or required? (node/succeeds? :test :-d (:shared test)))
-      (node/succeeds? :install :-D "/dev/null" (path test (str "node-" node))))
-    (jepsen/synchronize test)
-    (apply node/succeeds? :ls markers)))
-
 (defn- setup-node!
   [state required? test node]
   (let [scanner (programs/beside (:bin test) "gossip-scan")
-        problem (cond
-                  (not (programs/executable? scanner))
-                  (str scanner " is not there")
-
-                  (not (sees-all-nodes? test node required?))
-                  (str "the nodes do not share the folder " (:shared test)
-                       "; name a shared one with --shared"))]
+        problem (if (programs/executable? scanner)
+                  (shared/problem test node required?)
+                  (str scanner " is not there"))]
     (cond
       (and problem required?) (throw (ex-info problem {}))
       problem                 (swap! state assoc :skipped problem)
@@ -64,13 +46,13 @@
 
 (defn- plant!
   [state test {:keys [scan]}]
-  (let [files (path test "files")
+  (let [files (shared/path test "files")
         flags [(cluster-flag test) "--run" scan]
         truth (on-first-node test "gossip-verify" "plant" files
                              "--scan" scan "--seed" (:test-seed test))]
     (on-first-node test "gossip-scan" "start" flags
                    "--rules" (str files "/rules.toml")
-                   "--results" (path test "results")
+                   "--results" (shared/path test "results")
                    (str files "/" scan))
     (c/with-all-nodes test
       (supervisor/start! test {:name    scan
@@ -93,7 +75,7 @@
   [state test {:keys [scan]}]
   (let [report (edn/read-string
                  (on-first-node test "gossip-verify" "scanned"
-                                (path test "results")
+                                (shared/path test "results")
                                 "--scan" scan (cluster-flag test)))]
     (swap! state
            #(cond-> (assoc % :running nil)
@@ -188,7 +170,6 @@
      :final-generator (final-generator state)
      :handlers        (handlers state)
      :setup-node      (partial setup-node! state intensive?)
-     :teardown-node   (fn [test _]
-                        (node/succeeds? :rm :-rf (path test)))
+     :teardown-node   shared/remove!
      :events          (when intensive?
                         (fn [] {:strand-page (:uncommitted @state)}))}))

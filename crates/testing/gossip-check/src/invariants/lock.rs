@@ -1,0 +1,127 @@
+//! Checks a lock whose holders read and rewrite a shared set. The set's storage rejects a fence below one that it has seen.
+//!
+//! An `:update-set` adds an `:element`. Its completion has the holder's `:fence`, and the `:exit-code` of `gossipctl lock`. It fails
+//! with `not-locked` if the command did not run. If the storage rejected it, it fails with `stale-fence`, or with `overtaken` if
+//! `gossipctl` reported no loss of the lock. `:read-set` returns the `:elements` after all updates.
+
+use std::collections::BTreeSet;
+
+use super::Invariant::{self, S1, S2, S6};
+use crate::facts::{Facts, is_final};
+use crate::findings::Tally;
+use crate::history::{Call, Value};
+
+/// The exit codes with which `gossipctl lock` reports that the command did not run.
+const NOT_LOCKED: [i64; 2] = [251, 252];
+
+/// Adds the comparisons that belong to `invariant`.
+pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, tally: &mut Tally) {
+    let updates: Vec<&Call<'_>> = facts.calls.iter().filter(|call| call.f() == "update-set").collect();
+    match invariant {
+        S1 => exclusivity(facts, &updates, tally),
+        S2 => {
+            fences(facts, &updates, tally);
+            facts.final_reads("read-set").for_each(|read| elements(facts, &updates, read, tally));
+        }
+        S6 => {
+            for update in updates.iter().filter(|update| is_final(update)) {
+                let message = || "the lock could not be obtained after the faults ended".to_owned();
+                tally.add((!update.ok()).then(|| facts.violation(message(), [position(update)])));
+            }
+        }
+        _ => {}
+    }
+}
+
+fn position(call: &Call<'_>) -> usize {
+    call.completed_at.unwrap_or(call.at)
+}
+
+fn exclusivity(facts: &Facts<'_>, updates: &[&Call<'_>], tally: &mut Tally) {
+    for update in updates.iter().filter(|update| !update.open()) {
+        let problem = if update.reason().as_deref() == Some("overtaken") && facts.rates_are_sane {
+            Some("another holder got the lock while a command ran, and gossipctl reported no loss")
+        } else if update.output_int("exit-code").is_some_and(|code| NOT_LOCKED.contains(&code)) {
+            Some("a command ran although gossipctl reported that it had not obtained the lock")
+        } else {
+            None
+        };
+        tally.add(problem.map(|problem| facts.violation(problem.into(), [position(update)])));
+    }
+}
+
+/// No two holders share a fence, and one that started after another had ended has a higher fence.
+fn fences(facts: &Facts<'_>, updates: &[&Call<'_>], tally: &mut Tally) {
+    let mut holders: Vec<_> = updates.iter().filter_map(|call| Some((call.output_int("fence")?, *call))).collect();
+    holders.sort_by_key(|(fence, _)| *fence);
+    // Among the holders with lower fences, the one that started last.
+    let mut latest: Option<(i64, &Call<'_>)> = None;
+    for (number, &(fence, call)) in holders.iter().enumerate() {
+        let problem = match (holders[..number].last(), latest) {
+            (Some((same, other)), _) if *same == fence => {
+                Some((format!("two holders of the lock had fence {fence}"), *other))
+            }
+            (_, Some((lower, other))) if call.end() < other.at => {
+                Some((format!("the lock's fence fell from {fence} to {lower}"), other))
+            }
+            _ => None,
+        };
+        tally.add(problem.map(|(message, other)| facts.violation(message, [call.end(), other.end()])));
+        latest = latest.filter(|(_, other)| other.at > call.at).or(Some((fence, call)));
+    }
+}
+
+fn elements(facts: &Facts<'_>, updates: &[&Call<'_>], read: &Call<'_>, tally: &mut Tally) {
+    let found = read.output("elements").and_then(Value::items).unwrap_or_default();
+    let found: BTreeSet<i64> = found.iter().filter_map(Value::as_i64).collect();
+    for update in updates.iter().filter(|update| update.end() < read.at) {
+        let Some(element) = update.input_int("element") else { continue };
+        let problem = match (update.ok(), found.contains(&element)) {
+            (true, false) => Some(format!("lost update: {element} was added under the lock, and is not in the set")),
+            (false, true) => Some(format!("{element} is in the set although its update failed")),
+            _ => None,
+        };
+        tally.add(problem.map(|problem| facts.violation(problem, [update.end()])));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::invariants::tests::messages;
+
+    const CORRECT: &str = r#"
+        {:process 0 :type :invoke :f :update-set :time 1 :value {:element 1}}
+        {:process 1 :type :invoke :f :update-set :time 2 :value {:element 2}}
+        {:process 2 :type :invoke :f :update-set :time 3 :value {:element 3}}
+        {:process 1 :type :ok :f :update-set :time 4 :value {:element 2 :fence 8 :exit-code 253}}
+        {:process 0 :type :ok :f :update-set :time 5 :value {:element 1 :fence 7 :exit-code 0}}
+        {:process 2 :type :fail :f :update-set :time 6 :value {:element 3} :error [:stale-fence ""]}
+        {:process 3 :type :invoke :f :update-set :time 7 :value {:element 4}}
+        {:process 3 :type :info :f :update-set :time 8 :value {:element 4} :error [:killed ""]}
+        {:process 0 :type :invoke :f :update-set :time 9 :value {:element 5 :final? true}}
+        {:process 0 :type :ok :f :update-set :time 10 :value {:element 5 :fence 11 :exit-code 0}}
+        {:process 0 :type :invoke :f :read-set :time 11 :value {:final? true}}
+        {:process 0 :type :ok :f :read-set :time 12 :value {:elements [1 2 4 5]}}"#;
+
+    #[test]
+    fn an_update_with_an_unknown_outcome_may_be_in_the_set_or_not() {
+        assert_eq!(messages(CORRECT), [""; 0]);
+        assert_eq!(messages(&CORRECT.replace("[1 2 4 5]", "[1 2 5]")), [""; 0]);
+    }
+
+    #[test]
+    fn each_wrong_outcome_is_a_violation() {
+        for (correct, wrong, message) in [
+            ("[1 2 4 5]", "[1 4 5]", "S2 lost update: 2 "),
+            ("[1 2 4 5]", "[1 2 3 5]", "S2 3 is in the set"),
+            (":fence 8", ":fence 7", "S2 two holders of the lock had fence 7"),
+            (":fence 8", ":fence 12", "S2 the lock's fence fell from 12 to 11"),
+            (":stale-fence", ":overtaken", "S1 another holder"),
+            (":exit-code 253", ":exit-code 252", "S1 a command ran"),
+            (":ok :f :update-set :time 10", ":info :f :update-set :time 10", "S6 the lock could not be obtained"),
+        ] {
+            let found = messages(&CORRECT.replace(correct, wrong));
+            assert!(found.len() == 1 && found[0].starts_with(message), "{message}: {found:?}");
+        }
+    }
+}

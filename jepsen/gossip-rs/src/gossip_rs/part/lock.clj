@@ -1,0 +1,104 @@
+(ns gossip-rs.part.lock
+  "Real `gossipctl lock` processes on the nodes compete for one lock. Each holder
+  reads a set in the shared folder, and writes it back with one more element. See
+  resources/gossip-holder, which also pauses or kills some holders in between.
+
+  Jepsen's set checker looks for lost updates. So does `gossip-verify`, which also
+  checks the fences."
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.checker.subhistory :as subhistory]
+   [gossip-rs.history :as h]
+   [gossip-rs.node :as node]
+   [gossip-rs.part :as part]
+   [gossip-rs.shared :as shared]
+   [jepsen.checker :as checker]
+   [jepsen.control :as c]
+   [jepsen.generator :as gen]))
+
+(def ^:private script "gossip-holder")
+
+(def ^:private not-locked-codes
+  "The exit codes which say that the command did not run."
+  #{251 252})
+
+(defn- set-file
+  [test]
+  (shared/path test "set.txt"))
+
+(defn- setup-node!
+  [test node]
+  (shared/require! test node)
+  (node/install-gossipctl! test)
+  (node/install-script! script)
+  (node/sh "echo 0 >" (c/escape (set-file test))))
+
+(defn- hold-lock!
+  "Returns the command's output, followed by the exit code of `gossipctl`."
+  [test {:keys [node element final?]}]
+  (let [mode    (if (= "lock-ignores-fence" (:mutant test)) "ignore-fence" "check-fence")
+        command (node/gossipctl test "lock" "set" "--lease" "2s"
+                                "--wait" (if final? "20s" "5s")
+                                "--" (node/path script) (set-file test) element mode)]
+    (c/with-node test node
+      (node/sh "cd " node/dir " && " (node/command-line test command)
+               " 2>>gossipctl.log; echo $?"))))
+
+(defn completion
+  "Completes an update, given the result of `hold-lock!`."
+  [op output]
+  (let [words        (str/split output #"\s+")
+        [word fence] words
+        code         (parse-long (peek words))
+        failure      #(assoc op :type %1, :error [%2 (str "exit code " code)])]
+    (cond
+      (= "written" word)      (-> (assoc op :type :ok)
+                                  (update :value assoc
+                                          :fence (parse-long fence)
+                                          :exit-code code))
+      (= "rejected" word)     (failure :fail (if (= 0 code) :overtaken :stale-fence))
+      (not-locked-codes code) (failure :fail :not-locked)
+      :else                   (failure :info :no-outcome))))
+
+(defn- read-set
+  [test _]
+  (let [line (c/with-node test (first (:nodes test))
+               (node/sh "cat " (c/escape (set-file test))))]
+    {:elements (mapv parse-long (rest (str/split line #"\s+")))}))
+
+(defn check
+  [test history]
+  (let [calls   (h/calls history)
+        updates (filter #(= :update-set (:f %)) calls)
+        element (comp :element :in)
+        ops     (concat (for [call updates]
+                          (assoc call :f :add, :value (element call)))
+                        (for [call calls
+                              :when (and (= :read-set (:f call)) (h/ok? call))]
+                          (assoc call :f :read, :value (:elements (:out call)))))
+        result  (checker/check (checker/set) test (subhistory/history ops) {})]
+    (assoc result
+           :summary (str (:acknowledged-count result 0) " updates, "
+                         (:lost-count result 0) " lost")
+           :violations (when (false? (:valid? result))
+                         [(h/violation "S2"
+                                       (str "the set lacks " (:lost result)
+                                            ", and wrongly has " (:unexpected result))
+                                       (last ops))]))))
+
+(defn part
+  "The script injects no fault for the last update, whose element is 0."
+  [{:keys [nodes]}]
+  (let [update-op (fn [element]
+                    {:f     :update-set
+                     :value {:element element
+                             :node    (nth nodes (mod element (count nodes)))}})]
+    {:threads         3
+     :generator       (gen/stagger 0.1 (map update-op (iterate inc 1)))
+     :final-generator (assoc-in (update-op 0) [:value :final?] true)
+     :read-generator  {:f :read-set, :value {:final? true}}
+     :handlers        {:update-set #(completion %2 (hold-lock! %1 (:value %2)))
+                       :read-set   (node/handler read-set)}
+     :checkers        {:set (part/checker check)}
+     :setup-node      setup-node!
+     :teardown-node   shared/remove!}))
