@@ -1,4 +1,4 @@
-//! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it.
+//! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it. Also etcd's own lock.
 
 use std::process::Command;
 
@@ -14,10 +14,13 @@ use crate::services::{NODES, Replicated, Service};
 #[allow(clippy::all, missing_debug_implementations, unreachable_pub)]
 mod wire {
     tonic::include_proto!("etcdserverpb");
+    tonic::include_proto!("v3lockpb");
 }
 
 use wire::compare::{CompareResult, CompareTarget, TargetUnion};
 use wire::kv_client::KvClient;
+use wire::lease_client::LeaseClient;
+use wire::lock_client::LockClient;
 use wire::request_op::Request;
 use wire::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 
@@ -66,6 +69,32 @@ impl Cycle for Worker {
                 self.txn(self.guard(self.revision), Request::RequestDeleteRange(delete)).await?;
             }
         }
+        Ok(())
+    }
+}
+
+/// A connection with one lease for all its locks, as in etcd's own client.
+#[derive(Debug)]
+pub(crate) struct Session {
+    client: LockClient<Channel>,
+    lease: i64,
+}
+
+impl Session {
+    /// The lease outlasts a measurement, so it needs no renewal.
+    pub(crate) async fn open(channel: Channel) -> Result<Self> {
+        let lease = LeaseClient::new(channel.clone()).lease_grant(wire::LeaseGrantRequest { ttl: 86_400 }).await?;
+        Ok(Session { client: LockClient::new(channel), lease: lease.into_inner().id })
+    }
+
+    /// Returns the key that releases the lock.
+    pub(crate) async fn lock(&self, name: &str) -> Result<Vec<u8>> {
+        let request = wire::LockRequest { name: name.into(), lease: self.lease };
+        Ok(self.client.clone().lock(request).await?.into_inner().key)
+    }
+
+    pub(crate) async fn unlock(&self, key: Vec<u8>) -> Result<()> {
+        self.client.clone().unlock(wire::UnlockRequest { key }).await?;
         Ok(())
     }
 }

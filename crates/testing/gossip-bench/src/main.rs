@@ -12,8 +12,10 @@ mod http;
 mod job;
 mod judge;
 mod load;
+mod locks;
 mod network;
 mod outages;
+mod pools;
 #[cfg(feature = "peers")]
 mod postgres;
 mod processes;
@@ -67,7 +69,12 @@ struct Options {
     #[arg(long, default_value_t = 5)]
     failovers: usize,
     /// Run only these benchmarks
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "judge,scan,simulation,gossip,service,size,job")]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "judge,scan,simulation,gossip,service,size,job,locks,pools"
+    )]
     only: Vec<Benchmark>,
     /// The largest cluster in the gossip benchmark
     #[arg(long, default_value_t = 1000)]
@@ -112,6 +119,10 @@ enum Benchmark {
     Failover,
     /// The longest outage under each kind of fault, against etcd
     Outages,
+    /// Lock handoffs, against etcd
+    Locks,
+    /// The time and the moves that a pool needs to balance
+    Pools,
     /// Performance with a large state, compared with a state of 10,000 shards
     Size,
     /// The status page of a run with --shards shards
@@ -171,6 +182,13 @@ fn measure_all(options: &Options) -> Result<()> {
     }
     if wanted(Benchmark::Outages) {
         runtime.block_on(outages::print(options.rounds, systems.contains(&System::Etcd)))?;
+    }
+    if wanted(Benchmark::Locks) {
+        let time = Duration::try_from_secs_f64(options.seconds)?;
+        runtime.block_on(locks::print(time, options.rounds, systems.contains(&System::Etcd)))?;
+    }
+    if wanted(Benchmark::Pools) {
+        runtime.block_on(pools::print())?;
     }
     if wanted(Benchmark::Size) {
         runtime.block_on(scale::print(options.shards as usize))?;
