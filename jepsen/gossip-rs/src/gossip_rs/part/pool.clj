@@ -163,7 +163,9 @@
                    [(read-op)
                     (delay (stop-op (first (keys @workers)) "TERM"))
                     (read-op)
-                    {:f :read-journal, :value {:final? true}}]))))
+                    {:f :read-journal, :value {:final? true}}
+                    ;; The gossip views converge only after the last write.
+                    (delay (map #(stop-op % "KILL") (keys @workers)))]))))
 
 (defn part
   [{:keys [nodes], :as opts}]
