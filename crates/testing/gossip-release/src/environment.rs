@@ -17,6 +17,8 @@ pub(crate) const FILE: &str = "environment.tsv";
 pub(crate) const COMMIT: &str = "commit";
 /// The key of the master seed entry.
 pub(crate) const MASTER_SEED: &str = "master seed";
+/// The key of the entry with the durations of the runs.
+pub(crate) const SIZES: &str = "sizes";
 /// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
 

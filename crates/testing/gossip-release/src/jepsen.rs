@@ -1,4 +1,4 @@
-//! Executes one Jepsen run, and repeats it once if only the harness failed.
+//! Executes one Jepsen run, and repeats it while its verdict is unknown.
 
 use std::fs;
 use std::path::Path;
@@ -25,12 +25,13 @@ pub(crate) struct Outcome {
     pub(crate) result: Option<RunResult>,
     /// Why the run did not pass, and whether it was repeated.
     pub(crate) notes: Vec<String>,
+    /// The verdict is unknown, and the run either finished or failed in the harness. Any other crash may be due to the service.
+    is_repeatable: bool,
 }
 
 impl Outcome {
-    fn is_retryable(&self) -> bool {
-        let harness_failed = |result: &RunResult| result.retryable && result.violated.is_empty();
-        self.status == Status::Unknown && self.result.as_ref().is_some_and(harness_failed)
+    pub(crate) fn without_result(note: String) -> Outcome {
+        Outcome { status: Status::Unknown, result: None, notes: vec![note], is_repeatable: false }
     }
 }
 
@@ -48,24 +49,29 @@ impl Runner {
         Ok(Runner { margin: number("JEPSEN_MARGIN", 900)?, grace: number("JEPSEN_GRACE", 60)? })
     }
 
-    /// Keeps the log as `out/name.log` and the run's folder as `out/name`. After a retry, the first attempt's log and folder have
-    /// the suffix `.first`.
+    /// Keeps the log as `out/name.log` and the run's folder as `out/name`. Those of earlier attempts have the suffixes `.first`
+    /// and `.second`.
     pub(crate) fn run(&self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Result<Outcome> {
+        const SUFFIXES: [&str; rows::MAX_REPEATS] = [".first", ".second"];
         let log = out.join(format!("{name}.log"));
         let folder = out.join(name);
-        let first = self.try_once(&log, &folder, seconds, options)?;
-        if !first.is_retryable() || process::is_interrupted() {
-            return Ok(first);
+        let mut outcome = self.try_once(&log, &folder, seconds, options)?;
+        let mut earlier = Vec::new();
+        for suffix in SUFFIXES {
+            if !outcome.is_repeatable || process::is_interrupted() {
+                break;
+            }
+            for path in [&log, &folder].into_iter().filter(|path| path.exists()) {
+                let mut kept = path.clone().into_os_string();
+                kept.push(suffix);
+                process::remove(kept.as_ref())?;
+                fs::rename(path, kept).with_context(|| format!("renaming {}", path.display()))?;
+            }
+            earlier.push(rows::earlier_attempt(&outcome.notes.join("; ")));
+            outcome = self.try_once(&log, &folder, seconds, options)?;
         }
-        for path in [&log, &folder].into_iter().filter(|path| path.exists()) {
-            let mut kept = path.clone().into_os_string();
-            kept.push(".first");
-            process::remove(kept.as_ref())?;
-            fs::rename(path, kept).with_context(|| format!("renaming {}", path.display()))?;
-        }
-        let mut second = self.try_once(&log, &folder, seconds, options)?;
-        second.notes.insert(0, format!("retried after a harness failure ({})", first.notes.join("; ")));
-        Ok(second)
+        outcome.notes.splice(..0, earlier);
+        Ok(outcome)
     }
 
     fn try_once(&self, log: &Path, folder: &Path, seconds: u64, options: &[String]) -> Result<Outcome> {
@@ -100,8 +106,7 @@ impl Runner {
                 Some(124 | 137) => format!("the run did not finish within {within} s"),
                 _ => exit.to_string(),
             };
-            let notes = vec![format!("no result, {cause}; see {}", log.display())];
-            return Ok(Outcome { status: Status::Unknown, result: None, notes });
+            return Ok(Outcome::without_result(format!("no result, {cause}; see {}", log.display())));
         };
         let mut notes = vec![rows::reason(&result)];
         if exit.status() != result.verdict {
@@ -111,6 +116,10 @@ impl Runner {
             notes.push(error.to_string());
         }
         notes.retain(|note| !note.is_empty());
-        Ok(Outcome { status: result.verdict.max(exit.status()), result: Some(result), notes })
+        let status = result.verdict.max(exit.status());
+        let has_finished = exit == Exit(Some(2)) && result.verdict == Status::Unknown;
+        let is_repeatable =
+            status == Status::Unknown && result.violated.is_empty() && (has_finished || result.retryable);
+        Ok(Outcome { status, result: Some(result), notes, is_repeatable })
     }
 }

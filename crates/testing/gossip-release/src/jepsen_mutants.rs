@@ -236,9 +236,10 @@ impl Searcher {
                 options.extend(["--mutant", name].map(str::to_owned));
             }
             let file_name = format!("{name}-{}-{}-{seed}", run.workload, run.nemesis);
-            let outcome = self.runner.run(&self.out, &file_name, run.seconds, &options).unwrap_or_else(|error| {
-                Outcome { status: Status::Unknown, result: None, notes: vec![format!("{error:#}")] }
-            });
+            let outcome = self
+                .runner
+                .run(&self.out, &file_name, run.seconds, &options)
+                .unwrap_or_else(|error| Outcome::without_result(format!("{error:#}")));
             Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }
         })
     }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
-use crate::environment::{self, Checkout, Facts};
+use crate::environment::{self, Checkout};
 use crate::process;
 use crate::rows::Row;
 use crate::settings::{self, Selection, Settings, Tier};
@@ -15,31 +15,24 @@ use crate::tiers::{self, Record};
 pub(crate) fn command(selection: Selection) -> Result<Status> {
     let timestamp = environment::now().replace(['-', ':'], "");
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
-    run(&Settings::read(selection, PathBuf::from(out), 120)?)
+    let settings = Settings::read(selection, PathBuf::from(out), 120)?;
+    run(Record::create(&settings)?)
 }
 
-pub(crate) fn run(settings: &Settings) -> Result<Status> {
-    let Settings { master_seed, simulation_seconds, time_limit, long_limit, out, .. } = settings;
-    let mut tiers = settings.selection.tiers.clone();
+/// Runs the steps that the record does not have yet.
+pub(crate) fn run(mut record: Record<'_>) -> Result<Status> {
+    let Settings { master_seed, selection, out, .. } = record.settings;
+    let mut tiers = selection.tiers.clone();
     if tiers.is_empty() {
         tiers.extend(Tier::ALL.into_iter().filter(|tier| *tier != Tier::Test));
     }
-    let mut facts = Facts::of_this_machine()?;
-    facts.add(environment::MASTER_SEED, master_seed);
-    let long_limit = long_limit.unwrap_or(0);
-    facts.add(
-        "sizes",
-        format!("simulation {simulation_seconds} s, each run {time_limit} s, each long Jepsen run {long_limit} s"),
-    );
-    facts.add("begun", environment::now());
-    let mut record = Record::create(settings, facts)?;
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
     process::catch_signals()?;
 
     let mut interrupted = false;
-    for tier in tiers {
-        stdout::line(format_args!("\n== {}", tier.name()));
-        run_tier(tier, &mut record)?;
+    for (&tier, number) in tiers.iter().zip(1..) {
+        stdout::line(format_args!("\n== {}, tier {number} of {}", tier.name(), tiers.len()));
+        record.step(tier.name(), |record| run_tier(tier, record))?;
         interrupted = process::is_interrupted();
         if interrupted {
             record.add(Row::unknown(tier, "remaining tests", "interrupted by a signal"))?;
@@ -56,10 +49,9 @@ pub(crate) fn run(settings: &Settings) -> Result<Status> {
 
 /// A tier that fails to run gets a row with an unknown verdict, and the next tier still runs.
 fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
-    let before = record.rows().len();
     if let Err(error) = tiers::run(tier, record) {
         record.add(Row::unknown(tier, "entire tier", format!("{error:#}")))?;
-    } else if record.rows().len() == before {
+    } else if record.rows().iter().all(|row| row.tier != tier) {
         record.add(Row::unknown(tier, "", "nothing was run"))?;
     }
     // Some tiers compile the code. If the checkout changed meanwhile, they did not test the recorded commit.

@@ -43,8 +43,14 @@ impl Run {
     /// The options that both local and Jepsen runs accept. `root` is the path to the checkout from the tier's working
     /// directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
-        let Run { workload, nemesis, nodes, seconds, tls } = self;
-        let mut options = format!("--workload {workload} --nemesis {nemesis} --nodes {nodes} --time-limit {seconds}");
+        let pair = ["--workload", &self.workload, "--nemesis", &self.nemesis].map(str::to_owned);
+        pair.into_iter().chain(self.other_options(root)).collect()
+    }
+
+    /// The [options](Run::options) other than the workload and the nemesis.
+    pub(crate) fn other_options(&self, root: &str) -> Vec<String> {
+        let Run { nodes, seconds, tls, .. } = self;
+        let mut options = format!("--nodes {nodes} --time-limit {seconds}");
         if *tls {
             options += " --tls";
         }
@@ -74,6 +80,29 @@ pub(crate) fn matrix(only_workloads: &[String], only_nemeses: &[String], seconds
     let workloads = if only_workloads.is_empty() { workloads() } else { only_workloads.to_vec() };
     let nemeses = if only_nemeses.is_empty() { nemeses() } else { only_nemeses.to_vec() };
     workloads.iter().flat_map(|workload| nemeses.iter().map(|nemesis| Run::new(workload, nemesis, seconds))).collect()
+}
+
+/// The nemeses under which Jepsen runs every workload, each with its number of nodes.
+const MAIN_NEMESES: [(Nemesis, usize); 6] = [
+    (Nemesis::PartitionRandomHalves, 5),
+    (Nemesis::PartitionRandomNode, 5),
+    (Nemesis::KillRandomNode, 3),
+    (Nemesis::PauseRandomNode, 3),
+    (Nemesis::ClockSkew, 3),
+    (Nemesis::Combined, 5),
+];
+
+/// Jepsen's part of the matrix: every workload under the main nemeses, and every other nemesis with two workloads. The local tier
+/// covers all pairs.
+pub(crate) fn jepsen_matrix(seconds: u64) -> Vec<Run> {
+    let workloads = workloads();
+    let main = |workload: &String| {
+        MAIN_NEMESES.map(|(nemesis, nodes)| Run { nodes, ..Run::new(workload, &nemesis.name(), seconds) })
+    };
+    let others = Nemesis::matrix().filter(|nemesis| MAIN_NEMESES.iter().all(|(main, _)| main != nemesis));
+    let others = others.flat_map(|nemesis| [nemesis; 2]).zip(workloads.iter().cycle());
+    let others = others.map(|(nemesis, workload)| Run::new(workload, &nemesis.name(), seconds));
+    workloads.iter().flat_map(main).chain(others).collect()
 }
 
 /// Jepsen's long runs, with the seconds of load that a sign-off requires.

@@ -85,8 +85,10 @@ pub(crate) fn create(path: &Path) -> Result<File> {
     File::create(path).with_context(|| format!("writing {}", path.display()))
 }
 
+/// Replaces the file atomically, so that a killed run leaves whole files.
 pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).with_context(|| format!("writing {}", path.display()))
+    let new = path.with_extension("new");
+    fs::write(&new, text).and_then(|()| fs::rename(&new, path)).with_context(|| format!("writing {}", path.display()))
 }
 
 pub(crate) fn create_folder(path: &Path) -> Result<()> {

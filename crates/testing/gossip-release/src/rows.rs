@@ -9,6 +9,15 @@ use crate::settings::Tier;
 /// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` marks an empty field.
 pub(crate) const FILE: &str = "rows.tsv";
 
+/// How often a run with an unknown verdict is repeated. A failure never is.
+pub(crate) const MAX_REPEATS: usize = 2;
+
+/// The note of a repeated run starts with this text, once for each earlier attempt.
+pub(crate) const REPEATED: &str = "repeated after an unknown verdict";
+
+/// The name of a run's longest outage among its counts.
+pub(crate) const OUTAGE_MS: &str = "outage-ms";
+
 /// The verdict of a row.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Verdict {
@@ -95,6 +104,12 @@ impl Row {
         Row::new(tier, what, Verdict::Test(Status::Unknown), note)
     }
 
+    /// The value of each of the row's [counts](check_counts).
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
+        let counts = self.checks.split(", ").filter_map(|count| count.split_once(' '));
+        counts.filter_map(|(name, count)| Some((name, count.parse().ok()?)))
+    }
+
     /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
     pub(crate) fn cells(&self) -> [String; 9] {
         let seconds = self.seconds.map(|seconds| seconds.to_string()).unwrap_or_default();
@@ -125,7 +140,13 @@ impl Row {
 /// The comparisons of each check and the occurrences of each rare event, unless zero: `S1 12, S2 40, guard-lost 2`.
 pub(crate) fn check_counts(result: &RunResult) -> String {
     let counts = result.checks.iter().chain(&result.events).filter(|(_, count)| **count > 0);
-    counts.map(|(id, count)| format!("{id} {count}")).collect::<Vec<_>>().join(", ")
+    let outage = result.longest_outage_s.map(|seconds| format!("{OUTAGE_MS} {:.0}", seconds * 1000.0));
+    counts.map(|(id, count)| format!("{id} {count}")).chain(outage).collect::<Vec<_>>().join(", ")
+}
+
+/// The part of a note that lists an earlier attempt.
+pub(crate) fn earlier_attempt(reason: &str) -> String {
+    format!("{REPEATED} ({reason})")
 }
 
 /// Why a run did not pass, as a short message.

@@ -94,6 +94,9 @@ pub(crate) struct Selection {
     /// Only these nemeses, in the tiers local and jepsen
     #[arg(long, value_delimiter = ',', value_parser = |name: &str| one_of("nemesis", name, &plan::nemeses()))]
     pub(crate) nemesis: Vec<String>,
+    /// Also run the pairs of workload and nemesis in Jepsen that otherwise only the local tier covers
+    #[arg(long)]
+    pub(crate) full_matrix: bool,
     /// Only the K-th of N parts of the tier jepsen
     #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Slice::parse)]
     pub(crate) part: Slice,
@@ -147,10 +150,22 @@ impl Settings {
             simulation_seconds: number("NIGHTLY_SIM_SECONDS", 3600)?,
             time_limit: number("NIGHTLY_TIME_LIMIT", 30)?,
             long_limit: (!no_long_runs).then_some(long_limit),
-            jobs: number("NIGHTLY_JOBS", 1)?,
+            jobs: number("NIGHTLY_JOBS", default_jobs())?,
             out,
         })
     }
+
+    /// The durations, as they are recorded with the results.
+    pub(crate) fn sizes(&self) -> String {
+        let Settings { simulation_seconds, time_limit, .. } = self;
+        let long_limit = self.long_limit.unwrap_or(0);
+        format!("simulation {simulation_seconds} s, each run {time_limit} s, each long Jepsen run {long_limit} s")
+    }
+}
+
+/// A local run mostly waits, so there is one more than there are processors. More than four would compete for the disk.
+fn default_jobs() -> u64 {
+    std::thread::available_parallelism().map_or(1, |count| (count.get() as u64 + 1).min(4))
 }
 
 /// An environment variable's value, unless it is empty.

@@ -13,7 +13,8 @@ use gossip_harness::result::Status;
 use self::document::Document;
 use crate::environment::{self, Checkout, Facts};
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{BadInput, Selection, Settings, Tier};
+use crate::settings::{self, BadInput, Selection, Settings, Tier};
+use crate::tiers::Record;
 use crate::{nightly, process};
 
 /// The command line of a sign-off.
@@ -40,7 +41,7 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
     ensure!(!checkout.has_changes, BadInput("the checkout has changes that are not committed".into()));
     let work = Path::new("target/signoff").join(&version);
     if from.is_empty() {
-        from.push(run_nightly(selection, work.join("nightly"))?);
+        from.push(run_nightly(selection, work.join("nightly"), &checkout.commit)?);
     }
 
     let mut rows = Vec::new();
@@ -66,19 +67,35 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
     Ok(document.status())
 }
 
-/// Returns the folder of the results.
-fn run_nightly(mut selection: Selection, out: PathBuf) -> Result<PathBuf> {
-    let shown = out.display();
-    ensure!(
-        !out.exists(),
-        BadInput(format!("{shown} contains earlier results: sign them off with --from {shown}, or remove it"))
-    );
+/// Returns the folder of the results. If it has those of an interrupted run, that run is resumed.
+fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<PathBuf> {
     if selection.tiers.is_empty() {
         selection.tiers = Tier::of_signoff().collect();
     }
-    let settings = Settings::read(selection, out, 300)?;
-    nightly::run(&settings)?;
+    let mut settings = Settings::read(selection, out, 300)?;
+    let record = if settings.out.exists() {
+        let shown = settings.out.display().to_string();
+        resume(&mut settings, commit).map_err(|error| BadInput(format!("{error:#}. To start again, remove {shown}")))?
+    } else {
+        Record::create(&settings)?
+    };
+    nightly::run(record)?;
     Ok(settings.out)
+}
+
+fn resume<'a>(settings: &'a mut Settings, commit: &str) -> Result<Record<'a>> {
+    let shown = settings.out.display();
+    let (rows, facts) = read_folder(&settings.out, commit).map_err(anyhow::Error::msg)?;
+    ensure!(
+        facts.get(environment::ENDED).is_none(),
+        "{shown} contains earlier results: sign them off with --from {shown}"
+    );
+    let [seed, sizes] = [environment::MASTER_SEED, environment::SIZES].map(|name| facts.get(name).unwrap_or("unknown"));
+    let is_same_seed = settings::variable("NIGHTLY_SEED").is_none_or(|wanted| wanted == seed);
+    ensure!(is_same_seed && sizes == settings.sizes(), "the interrupted sign-off has master seed {seed}, {sizes}");
+    settings.master_seed = seed.into();
+    stdout::line(format_args!("resuming the interrupted sign-off in {shown}"));
+    Record::resume(settings, rows, facts)
 }
 
 fn read_folder(folder: &Path, commit: &str) -> Result<(Vec<Row>, Facts), String> {

@@ -2,11 +2,15 @@
 
 use std::fmt;
 
+use gossip_check::invariants::Invariant;
 use gossip_harness::result::Status;
 
 use crate::environment::{self, Facts};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
+
+/// The tiers that run real nodes.
+const CLUSTER_TIERS: [Tier; 2] = [Tier::Local, Tier::Jepsen];
 
 #[derive(Debug)]
 pub(super) struct Document<'a> {
@@ -36,14 +40,45 @@ impl Document<'_> {
         format!("{} of {}", caught.count(), bugs.count())
     }
 
-    fn failures(&self) -> Vec<String> {
-        let failed = self.rows.iter().filter(|row| row.verdict.status().is_some_and(|status| status != Status::Pass));
+    /// One line for each row that matches.
+    fn list(&self, matches: impl Fn(&Row) -> bool) -> Vec<String> {
         let line = |row: &Row| {
             let [what, nemesis, _, _, verdict, _, _, note, _] = row.cells();
             let note = if row.note.is_empty() { String::new() } else { format!(" ({note})") };
             format!("{verdict}: {}, {what}: {nemesis}{note}", row.tier.name())
         };
-        failed.map(line).collect()
+        self.rows.iter().filter(|row| matches(row)).map(line).collect()
+    }
+
+    /// Each run of a tier that has this count, with its value.
+    fn counts(&self, tier: Tier, name: &str) -> impl Iterator<Item = (u64, &Row)> {
+        let rows = self.rows.iter().filter(move |row| row.tier == tier);
+        rows.filter_map(move |row| Some((row.counts().find(|(of, _)| *of == name)?.1, row)))
+    }
+
+    fn longest_outage(&self) -> String {
+        let outages = CLUSTER_TIERS.into_iter().flat_map(|tier| self.counts(tier, rows::OUTAGE_MS));
+        outages.max_by_key(|(ms, _)| *ms).map_or("not measured".into(), |(ms, row)| {
+            format!("{:.1} s: {}, {} under {}", ms as f64 / 1000.0, row.tier.name(), row.what, row.nemesis)
+        })
+    }
+
+    fn runs(&self) -> String {
+        let runs = self.rows.iter().filter(|row| CLUSTER_TIERS.contains(&row.tier) && !row.seed.is_empty());
+        let repeats: usize = runs.clone().map(|row| row.note.matches(rows::REPEATED).count()).sum();
+        format!("{}, and {repeats} more to repeat an unknown verdict", runs.count())
+    }
+
+    fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        use Invariant::{A1, A2, A3, A4, G2};
+        writeln!(f, "\n## Guarantees\n\n| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
+        let invariants = Invariant::CATALOGUE.into_iter().chain([G2, A1, A2, A3, A4]);
+        for (id, title) in [("L", "Linearizability")].into_iter().chain(invariants.map(|of| (of.id(), of.title()))) {
+            let sum = |tier| self.counts(tier, id).map(|(count, _)| count).fold(0, u64::saturating_add);
+            let [local, jepsen] = CLUSTER_TIERS.map(sum);
+            writeln!(f, "| {id} {title} | {local} | {jepsen} |")?;
+        }
+        Ok(())
     }
 }
 
@@ -51,22 +86,32 @@ impl fmt::Display for Document<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
         writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
-        writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
-        writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
-        for name in rows::distinct(self.facts.0.iter().map(|(name, _)| name)) {
+        for name in [environment::COMMIT, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
-        for (title, lines) in
-            [("Not valid", &self.failures()[..]), ("Not run, so the result is at best unknown", self.gaps)]
-        {
+        writeln!(f, "| runs on real nodes | {} |", self.runs())?;
+        writeln!(f, "| longest outage | {} |", self.longest_outage())?;
+        writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
+        writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
+        for (title, lines) in [
+            ("Not valid", &self.list(|row| row.verdict.status().is_some_and(|status| status != Status::Pass))[..]),
+            ("Not run, so the result is at best unknown", self.gaps),
+            ("Repeated", &self.list(|row| row.note.contains(rows::REPEATED))),
+        ] {
             if !lines.is_empty() {
                 writeln!(f, "\n## {title}\n\n- {}", lines.join("\n- "))?;
             }
         }
+        self.guarantees(f)?;
         writeln!(f, "\n## Summary\n\n| tier | rows | seconds |\n|---|---|---|")?;
         for (tier, rows) in rows::by_tier(self.rows) {
             let seconds = rows.iter().filter_map(|row| row.seconds).fold(0, u64::saturating_add);
             writeln!(f, "| {} | {} | {seconds} |", tier.name(), rows::tally(&rows))?;
+        }
+        writeln!(f, "\n## Environment\n\n| | |\n|---|---|")?;
+        let names = rows::distinct(self.facts.0.iter().map(|(name, _)| name.as_str()));
+        for name in names.into_iter().filter(|name| ![environment::COMMIT, environment::MASTER_SEED].contains(name)) {
+            writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
         // The release workflow truncates the release notes at this marker.
         writeln!(f, "\n<!-- rows -->\n")?;

@@ -56,7 +56,7 @@ fn missing(tier: Tier, rows: &[&Row]) -> Vec<(&'static str, Vec<String>)> {
         Tier::JepsenMutants => vec![("planted bugs", named(plan::jepsen_mutants().map(bug_name).collect()))],
         Tier::Local | Tier::Jepsen => {
             let long_runs = if tier == Tier::Jepsen { &plan::long_runs()[..] } else { &[] };
-            let pairs = plan::matrix(&[], &[], 1);
+            let pairs = if tier == Tier::Jepsen { plan::jepsen_matrix(1) } else { plan::matrix(&[], &[], 1) };
             let long_name = |run: &Run| format!("{} on {} nodes for {} s", pair_name(run), run.nodes, run.seconds);
             vec![
                 ("pairs of workload and nemesis", runs(&pairs, pair_name)),

@@ -1,4 +1,4 @@
-//! The tiers `local` and `jepsen`: every workload under every nemesis, a run with TLS, and an upgrade from the last release.
+//! The tiers `local` and `jepsen`: workloads under nemeses, a run with TLS, and an upgrade from the last release.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::record::{Record, missing_runs};
 use crate::jepsen::{self, Runner};
 use crate::plan::{self, Run};
-use crate::process;
+use crate::process::{self, Exit};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Settings, Tier};
 
@@ -35,39 +35,92 @@ struct SummaryRun {
     result: Option<RunResult>,
 }
 
+/// One call of `gossip-verify test-all`. A run's seed does not depend on which others it is started with.
+#[derive(Clone, Debug)]
+struct Batch {
+    name: String,
+    workload: String,
+    /// A comma-separated list. Empty means all.
+    nemeses: String,
+    options: Vec<String>,
+}
+
 pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
     let Settings { selection, time_limit, .. } = record.settings;
-    let mut options = vec!["--time-limit".to_owned(), time_limit.to_string()];
-    for (option, names) in [("--workload", &selection.workload), ("--nemesis", &selection.nemesis)] {
-        if !names.is_empty() {
-            options.extend([option.to_owned(), names.join(",")]);
-        }
-    }
-    test_all(record, "local", &options)?;
-    if selection.is_filtered() {
-        return Ok(());
-    }
-    for run in plan::feature_runs(*time_limit).iter().take_while(|_| !process::is_interrupted()) {
-        if prepare(record, Tier::Local, run)? {
-            test_all(record, &format!("local-{}", run.key().join("-")), &run.options(""))?;
-        }
+    let workloads = if selection.workload.is_empty() { plan::workloads() } else { selection.workload.clone() };
+    let batch = |workload: String| {
+        let name = [&["local".into(), workload.clone()], &selection.nemesis[..]].concat().join("-");
+        let options = vec!["--time-limit".into(), time_limit.to_string()];
+        (name.clone(), Batch { name, workload, nemeses: selection.nemesis.join(","), options })
+    };
+    record.steps(workloads.into_iter().map(batch).collect(), run_batch)?;
+    for run in plan::feature_runs(*time_limit).iter().filter(|_| !selection.is_filtered()) {
+        let name = format!("local-{}", run.key().join("-"));
+        let batch = Batch {
+            name: name.clone(),
+            workload: run.workload.clone(),
+            nemeses: run.nemesis.clone(),
+            options: run.other_options(""),
+        };
+        record
+            .step(&name, |record| if prepare(record, Tier::Local, run)? { run_batch(record, batch) } else { Ok(()) })?;
     }
     Ok(())
 }
 
-fn test_all(record: &mut Record<'_>, name: &str, options: &[String]) -> Result<()> {
+fn run_batch(record: &mut Record<'_>, batch: Batch) -> Result<()> {
+    let (mut exit, mut rows) = test_all(record, &batch)?;
+    if let Ok(rows) = &mut rows
+        && repeat_unknown_runs(record, &batch, rows)?
+        && exit == Exit(Some(2))
+    {
+        // The first attempts explain that exit code.
+        exit = Exit(Some(0));
+    }
+    record.add_result(Tier::Local, exit, &format!("{}.log", batch.name), rows)
+}
+
+/// Replaces each such row with its last attempt, whose note lists the earlier ones. Returns whether any run was repeated.
+fn repeat_unknown_runs(record: &Record<'_>, batch: &Batch, rows: &mut [Row]) -> Result<bool> {
+    let is_unknown = |row: &Row| row.verdict == Verdict::Test(Status::Unknown) && !row.nemesis.is_empty();
+    let mut earlier = vec![Vec::new(); rows.len()];
+    for attempt in (2..).take(rows::MAX_REPEATS) {
+        let nemeses: Vec<&str> = rows.iter().filter(|row| is_unknown(row)).map(|row| row.nemesis.as_str()).collect();
+        if nemeses.is_empty() || process::is_interrupted() {
+            break;
+        }
+        let batch =
+            Batch { name: format!("{}-attempt-{attempt}", batch.name), nemeses: nemeses.join(","), ..batch.clone() };
+        let (exit, repeats) = test_all(record, &batch)?;
+        // A result that its exit code contradicts replaces nothing.
+        let repeats = repeats.ok().filter(|repeats| exit.status() <= rows::worst(repeats)).unwrap_or_default();
+        for repeat in repeats {
+            if let Some(index) = rows.iter().position(|row| is_unknown(row) && row.command == repeat.command) {
+                earlier[index].push(rows::earlier_attempt(&std::mem::replace(&mut rows[index], repeat).note));
+            }
+        }
+    }
+    for (row, earlier) in rows.iter_mut().zip(&earlier).filter(|(_, earlier)| !earlier.is_empty()) {
+        row.note = format!("{}; {}", earlier.join("; "), row.note).trim_end_matches("; ").into();
+    }
+    Ok(earlier.iter().any(|earlier| !earlier.is_empty()))
+}
+
+fn test_all(record: &Record<'_>, batch: &Batch) -> Result<(Exit, Result<Vec<Row>>)> {
     let Settings { master_seed, jobs, out, .. } = record.settings;
-    let log = format!("{name}.log");
-    let file = record.new_path(&format!("{name}.json"))?;
+    let file = record.new_path(&format!("{}.json", batch.name))?;
     let mut command = process::command("target/release/gossip-verify");
-    command.args(["test-all", "--test-seed", master_seed, "--jobs", &jobs.to_string()]).args(options);
-    command.arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
-    let exit = process::run_logged(command, &record.new_path(&log)?)?;
+    command.args(["test-all", "--test-seed", master_seed, "--jobs", &jobs.to_string(), "--workload", &batch.workload]);
+    if !batch.nemeses.is_empty() {
+        command.args(["--nemesis", &batch.nemeses]);
+    }
+    command.args(&batch.options).arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
+    let exit = process::run_logged(command, &record.new_path(&format!("{}.log", batch.name))?)?;
     let rows = process::read_result(&file).map(|Summary { planned, runs }| {
         let missing = missing_runs(Tier::Local, planned, runs.len());
         runs.into_iter().map(local_row).chain(missing).collect()
     });
-    record.add_result(Tier::Local, exit, &log, rows)
+    Ok((exit, rows))
 }
 
 fn local_row(run: SummaryRun) -> Row {
@@ -103,8 +156,13 @@ fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
 /// workload.
 fn jepsen_runs(settings: &Settings) -> impl Iterator<Item = Run> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
-    let mut runs = plan::matrix(&selection.workload, &selection.nemesis, *time_limit);
+    let pairs = plan::matrix(&selection.workload, &selection.nemesis, *time_limit);
+    let mut runs = pairs.clone();
     if !selection.is_filtered() {
+        runs = plan::jepsen_matrix(*time_limit);
+        let is_missing =
+            |pair: &Run| runs.iter().all(|run| (&run.workload, &run.nemesis) != (&pair.workload, &pair.nemesis));
+        runs.extend(pairs.into_iter().filter(|pair| selection.full_matrix && is_missing(pair)).collect::<Vec<_>>());
         runs.extend(long_limit.iter().flat_map(|&seconds| plan::long_runs().map(|run| Run { seconds, ..run })));
         runs.extend(plan::feature_runs(*time_limit));
     }
@@ -117,9 +175,10 @@ pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
     let runner = Runner::from_environment()?;
     let out = settings.out.join("jepsen");
     process::create_folder(&out)?;
-    for run in jepsen_runs(settings).take_while(|_| !process::is_interrupted()) {
+    let runs = jepsen_runs(settings).map(|run| (format!("jepsen-{}", run.key().join("-")), run));
+    record.steps(runs.collect(), |record, run| {
         if !prepare(record, Tier::Jepsen, &run)? {
-            continue;
+            return Ok(());
         }
         let started = Instant::now();
         let key = run.key();
@@ -141,7 +200,6 @@ pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
             "{verdict:8} {workload:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {}",
             row.note
         ));
-        record.add(row)?;
-    }
-    Ok(())
+        record.add(row)
+    })
 }

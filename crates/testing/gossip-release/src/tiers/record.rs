@@ -1,8 +1,11 @@
-//! The results of a nightly run. They are saved after every row, so a run that is killed keeps its partial results.
+//! The results of a nightly run. They are saved after every row, so a run that is killed keeps its partial results,
+//! and can be resumed.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
@@ -11,20 +14,74 @@ use crate::process::{self, Exit};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Settings, Tier};
 
+/// The file with a line for each finished step: the number of rows at its end, a tab, and its name.
+const STEPS_FILE: &str = "steps.tsv";
+
 #[derive(Debug)]
 pub(crate) struct Record<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) facts: Facts,
     rows: Vec<Row>,
+    /// The finished steps, each after the number of rows at its end.
+    steps: Vec<(usize, String)>,
     finished: bool,
 }
 
 impl<'a> Record<'a> {
-    pub(crate) fn create(settings: &'a Settings, facts: Facts) -> Result<Self> {
+    pub(crate) fn create(settings: &'a Settings) -> Result<Self> {
+        let mut facts = Facts::of_this_machine()?;
+        facts.add(environment::MASTER_SEED, &settings.master_seed);
+        facts.add(environment::SIZES, settings.sizes());
+        facts.add("begun", environment::now());
         process::create_folder(&settings.out)?;
-        let record = Record { settings, facts, rows: Vec::new(), finished: false };
+        let record = Record { settings, facts, rows: Vec::new(), steps: Vec::new(), finished: false };
         record.save()?;
         Ok(record)
+    }
+
+    /// Continues an interrupted run. Its unfinished step runs again, and keeps only its failures.
+    pub(crate) fn resume(settings: &'a Settings, mut rows: Vec<Row>, mut facts: Facts) -> Result<Self> {
+        let steps = read_steps(&settings.out.join(STEPS_FILE))?;
+        let finished = steps.last().map_or(0, |(count, _)| *count);
+        ensure!(finished <= rows.len(), "{} lacks rows of finished steps", rows::FILE);
+        let unfinished = rows.split_off(finished);
+        rows.extend(unfinished.into_iter().filter(|row| row.verdict.status() == Some(Status::Fail)));
+        facts.add("resumed", environment::now());
+        Ok(Record { settings, facts, rows, steps, finished: false })
+    }
+
+    fn has_finished(&self, step: &str) -> bool {
+        self.steps.iter().any(|(_, name)| name == step)
+    }
+
+    /// Runs a step, unless it finished before an interruption. Steps may be nested.
+    pub(crate) fn step(&mut self, name: &str, run: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        if self.has_finished(name) || process::is_interrupted() {
+            return Ok(());
+        }
+        run(self)?;
+        if !process::is_interrupted() {
+            self.steps.push((self.rows.len(), name.into()));
+        }
+        self.save()
+    }
+
+    /// Runs named steps of similar length, and prints the time left after each.
+    pub(super) fn steps<T>(
+        &mut self,
+        mut steps: Vec<(String, T)>,
+        run: impl Fn(&mut Self, T) -> Result<()>,
+    ) -> Result<()> {
+        let total = steps.len();
+        steps.retain(|(name, _)| !self.has_finished(name));
+        let (started, count) = (Instant::now(), steps.len());
+        for ((name, step), done) in steps.into_iter().zip(1..).take_while(|_| !process::is_interrupted()) {
+            self.step(&name, |record| run(record, step))?;
+            let minutes = (started.elapsed().as_secs_f64() / 60.0 * (count - done) as f64 / done as f64).ceil();
+            let left = humantime::format_duration(Duration::from_secs(minutes as u64 * 60));
+            stdout::line(format_args!("step {} of {total}; this tier needs about {left} more", total - count + done));
+        }
+        Ok(())
     }
 
     pub(crate) fn rows(&self) -> &[Row] {
@@ -83,9 +140,17 @@ impl<'a> Record<'a> {
     fn save(&self) -> Result<()> {
         let out = &self.settings.out;
         process::write(&out.join(rows::FILE), &rows::to_tsv(&self.rows))?;
+        let steps: String = self.steps.iter().map(|(count, name)| format!("{count}\t{name}\n")).collect();
+        process::write(&out.join(STEPS_FILE), &steps)?;
         process::write(&out.join(environment::FILE), &self.facts.to_tsv())?;
         process::write(&out.join("summary.md"), &self.summary())
     }
+}
+
+fn read_steps(path: &Path) -> Result<Vec<(usize, String)>> {
+    let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+    let parse = |line: &str| line.split_once('\t').and_then(|(count, name)| Some((count.parse().ok()?, name.into())));
+    text.lines().map(|line| parse(line).with_context(|| format!("{}: not a step: {line}", path.display()))).collect()
 }
 
 /// The row for runs that were planned but have no result.

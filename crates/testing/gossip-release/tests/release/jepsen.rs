@@ -1,6 +1,8 @@
 //! Tests of the nightly tiers `jepsen` and `jepsen-mutants`.
 
 use gossip_harness::result::{RunResult, Status};
+use gossip_harness::schedule::Nemesis;
+use gossip_harness::workload::Kind;
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{answer, calls, checkout, harness_failure, pass, prepare, result, unknown, violation};
@@ -23,23 +25,23 @@ fn one_run(answers: &[String], code: i32, tries: usize) -> Checkout {
 fn a_violation_is_not_hidden_by_other_runs() {
     let checkout = checkout();
     prepare(&checkout, "crash-recovery.none.", &[violation(&["L", "S2"]), pass()]);
-    prepare(&checkout, "crash-recovery.membership.", &[unknown("no fault | took\teffect", 2), pass()]);
+    prepare(&checkout, "crash-recovery.membership.", &[unknown("no fault | took\teffect", 2)]);
     assert_line(&checkout.expect(1, THREE_RUNS), "nightly: master seed 7, results in out");
     checkout.assert_row(
         "jepsen|crash-recovery|none|3|1361063881|INVALID|#|S1 12|violated: L S2|jepsen/gossip-rs/bin/run test \
          --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 --test-seed 1361063881",
     );
-    checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|no fault / took effect|*");
+    checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|repeated after * (no fault / took effect); no fault / took effect|*");
     checkout.assert_row("jepsen|crash-recovery|combined|3|*|valid|*");
     assert_line(&checkout.read("out/summary.md"), "Result: **INVALID**");
     assert_eq!(checkout.read("out/jepsen/crash-recovery-none-3-30/report.txt"), "a report");
-    assert_eq!(calls(&checkout, "crash-recovery"), 3);
+    assert_eq!(calls(&checkout, "crash-recovery"), 5);
 }
 
 #[test]
 fn results_of_the_real_checker_decide_the_row() {
     one_run(&[answer(&real_result(CRASHES), 1), pass()], 1, 1).assert_row("*|INVALID|#|*|violated: node|*");
-    one_run(&[answer(&real_result(DISK_FULL), 2), pass()], 2, 1).assert_row("*|unknown|*");
+    one_run(&[answer(&real_result(DISK_FULL), 2)], 2, 3).assert_row("*|unknown|*");
 }
 
 #[test]
@@ -59,14 +61,18 @@ fn the_worse_of_result_and_exit_code_counts() {
 }
 
 #[test]
-fn a_harness_failure_is_retried_once_and_both_tries_are_kept() {
-    let checkout = one_run(&[harness_failure(), pass()], 0, 2);
-    checkout.assert_row("*|valid|#|S1 12|retried after a harness failure (SSH timed out)|*");
-    for ending in ["/report.txt", ".first/report.txt", ".log", ".log.first"] {
+fn an_unknown_run_is_repeated_at_most_twice_and_all_attempts_are_kept() {
+    let checkout = one_run(&[harness_failure(), unknown("too slow", 2), pass()], 0, 3);
+    let note = "repeated after an unknown verdict (SSH timed out); repeated after an unknown verdict (too slow)";
+    checkout.assert_row(&format!("*|valid|#|S1 12|{note}|*"));
+    checkout.expect(2, "tools/signoff 1 --from out");
+    assert_line(&checkout.read("signoff-1.md"), &format!("- valid: jepsen, crash-recovery: none ({note})"));
+    assert_line(&checkout.read("signoff-1.md"), "| runs on real nodes | 1, and 2 more to repeat an unknown verdict |");
+    for ending in ["/report.txt", ".first/report.txt", ".second/report.txt", ".log", ".log.first", ".log.second"] {
         assert!(checkout.path(&format!("out/jepsen/crash-recovery-none-3-30{ending}")).exists(), "{ending}");
     }
-    one_run(&[harness_failure(), harness_failure(), pass()], 2, 2);
-    one_run(&[harness_failure(), violation(&["node"])], 1, 2);
+    one_run(&[harness_failure(), harness_failure(), harness_failure(), pass()], 2, 3);
+    one_run(&[harness_failure(), violation(&["node"]), pass()], 1, 2);
     one_run(&[answer(&RunResult { retryable: true, ..result(Status::Fail) }, 255), pass()], 1, 1);
 }
 
@@ -118,7 +124,7 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     let checkout = checkout();
     checkout.expect(0, "tools/nightly jepsen");
     checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 120 *");
-    checkout.assert_row("jepsen|job-with-failures|partition-ring|5|* --nodes 5 *");
+    checkout.assert_row("jepsen|*|partition-ring|5|* --nodes 5 *");
     checkout.assert_row("jepsen|full-lifecycle|combined|3|* --tls *");
     checkout.assert_row("jepsen|full-lifecycle|upgrade|3|* --old-bin ../../target/released/gossip-worker *");
     let mut whole = checkout.rows_in("out");
@@ -132,6 +138,20 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     assert_eq!(whole, parts);
     checkout.expect(2, "tools/nightly jepsen --part 999/999");
     checkout.assert_row("jepsen|*|unknown|#|-|nothing was run|*");
+}
+
+#[test]
+fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs() {
+    let checkout = checkout();
+    let (workloads, nemeses) = (Kind::ALL.len(), Nemesis::matrix().count());
+    checkout.expect(0, "NIGHTLY_LONG_LIMIT= tools/nightly jepsen");
+    for nemesis in ["partition-random-halves --nodes 5", "partition-random-node --nodes 5", "combined --nodes 5"] {
+        assert_eq!(calls(&checkout, nemesis), workloads, "{nemesis}");
+    }
+    assert!(Nemesis::matrix().all(|nemesis| calls(&checkout, &format!("--nemesis {} ", nemesis.name())) >= 2));
+    assert_eq!(checkout.rows_in("out").len(), 6 * workloads + 2 * (nemeses - 6) + 2);
+    checkout.expect(0, "NIGHTLY_LONG_LIMIT= tools/nightly jepsen --full-matrix");
+    assert_eq!(checkout.rows_in("out").len(), workloads * nemeses + 2);
 }
 
 #[test]
@@ -240,8 +260,8 @@ fn a_bug_is_unproven_without_a_passing_control_or_without_a_verdict() {
     for (control, with_bug, code, cell) in [
         (violation(&["S1"]), violation(&["S2"]), 1, "**unproven**: the control run without a bug is INVALID"),
         (unknown("too slow", 2), violation(&["S2"]), 2, "**unproven**: the control run without a bug is unknown"),
-        (pass(), harness_failure(), 2, "**unproven**: retried after a harness failure *"),
-        (pass(), unknown("too slow", 2), 2, "**unproven**: too slow"),
+        (pass(), harness_failure(), 2, "**unproven**: repeated after an unknown verdict (SSH timed out)*"),
+        (pass(), unknown("too slow", 2), 2, "**unproven**: repeated after *; too slow"),
     ] {
         let checkout = checkout();
         let control_passes = control == pass();

@@ -70,7 +70,7 @@ fn the_local_tier_has_the_verdict_of_each_run() {
 #[test]
 fn the_local_tier_includes_tls_and_an_upgrade() {
     let checkout = checkout(CRASHES);
-    wrap_verify(&checkout, &format!("[[ $* == *--workload* ]] || set -- \"$@\" {PAIR}"));
+    wrap_verify(&checkout, "[[ $* == *--nemesis* ]] || set -- \"$@\" --nemesis none");
     checkout.expect(1, "tools/signoff 1 local");
     let rows = checkout.rows_in("target/signoff/1").join("\n");
     assert_line(&rows, "local|full-lifecycle|combined|3|* --tls*");
@@ -83,6 +83,17 @@ fn the_local_tier_includes_tls_and_an_upgrade() {
     checkout.script("tools/build-released", "exit 101");
     checkout.expect(1, "tools/nightly local");
     checkout.assert_row("local|full-lifecycle|upgrade|-|-|unknown|#|-|the last release was not built, exit 101*");
+}
+
+#[test]
+fn an_unknown_local_run_is_repeated_until_it_has_a_verdict() {
+    let checkout = checkout(&format!("[[ -e ${{0%/target/*}}/second ]] || {{ {DISK_FULL}; }}; {CRASHES}"));
+    wrap_verify(&checkout, "[[ ! -e first ]] || touch second; touch first; echo >>attempts");
+    checkout.expect(1, &format!("tools/nightly {PAIR} local"));
+    checkout.assert_row(
+        "local|crash-recovery|none|3|*|INVALID|#|*|repeated after an unknown verdict (*harness: *); node; *",
+    );
+    assert_eq!((checkout.rows_in("out").len(), checkout.read("attempts").len()), (1, 2));
 }
 
 #[test]

@@ -2,9 +2,10 @@
 
 use gossip_harness::events::Event;
 use gossip_harness::mutants;
+use gossip_harness::workload::Kind;
 
 use crate::checkout::{Checkout, assert_line};
-use crate::jepsen_stub::{self, prepare, violation};
+use crate::jepsen_stub::{self, calls, pass, prepare, violation};
 
 /// A checkout whose folder `all` has passing rows of every tier.
 ///
@@ -15,10 +16,17 @@ fn passed() -> Checkout {
         let run = format!("{}.{}.{}", bug.workload.name(), bug.nemesis.name(), bug.name);
         prepare(&checkout, &run, &[violation(&bug.violates[..1])]);
     }
-    checkout.expect(0, "NIGHTLY_OUT=all NIGHTLY_LONG_LIMIT=300 tools/nightly jepsen jepsen-mutants");
+    checkout.expect(0, "NIGHTLY_OUT=all NIGHTLY_LONG_LIMIT=300 tools/nightly --full-matrix jepsen jepsen-mutants");
     let mut rows = checkout.read("all/rows.tsv");
     rows +=
         &rows.lines().filter_map(|row| Some(format!("local\t{}\n", row.strip_prefix("jepsen\t")?))).collect::<String>();
+    // The local tier has three nodes where it can.
+    for workload in Kind::ALL {
+        for nemesis in ["partition-random-halves", "partition-random-node", "combined"] {
+            let cells = "3\t1\tvalid\t1\tL 2, outage-ms 2500\t-\t--time-limit 30";
+            rows += &format!("local\t{}\t{nemesis}\t{cells}\n", workload.name());
+        }
+    }
     for event in Event::ALL {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
     }
@@ -46,6 +54,8 @@ fn a_sign_off_with_every_run_is_valid() {
         "| verdict | **valid** |",
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
         &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
+        "| longest outage | 2.5 s: local, * under combined |",
+        &format!("| L Linearizability | {} | 0 |", 6 * Kind::ALL.len()),
         "| java in control | openjdk 21.0 |",
         "| test | 1 valid | 1 |",
         "<!-- rows -->",
@@ -68,8 +78,8 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/^compatibility\tapi/d", 2, "- tier compatibility: 1 checks without a run: api"),
         (r"/guard-lost/d", 2, "- tier local: rare events that no run reached: guard-lost"),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
-        (r"/^jepsen\tcrash-recovery\tnone/d", 2, "- tier jepsen: 1 pairs of * without a run: crash-recovery none"),
-        (r"/^jepsen\tjob-with-failures\tnone/d", 2, "- tier jepsen: 1 pairs of *: job-with-failures none"),
+        (r"/^jepsen\tlock\tclock-skew\t/d", 2, "- tier jepsen: 1 pairs of * without a run: lock clock-skew"),
+        (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 2 pairs of *: * slow-disk, * slow-disk"),
         (
             r"/^local\tcrash-recovery\tpartition-ring\t5/d",
             2,
@@ -146,4 +156,30 @@ fn a_refused_sign_off_changes_nothing() {
     refused(from, "changes that are not committed");
     checkout.commit();
     refused(from, "has results of commit");
+}
+
+#[test]
+fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
+    let signoff = "tools/signoff 1 --workload crash-recovery --nemesis none,membership,combined jepsen";
+    let document = |checkout: &Checkout| checkout.read("signoff-1.md");
+    for (interruption, code, final_code) in [
+        ("kill -KILL $(<pid)".to_owned(), 137, 2),
+        ("kill -TERM $(<pid); sleep 1".to_owned(), 2, 2),
+        (format!("kill -TERM $(<pid); sleep 1; {}", violation(&["S1"])), 1, 1),
+    ] {
+        let checkout = jepsen_stub::checkout();
+        prepare(&checkout, "crash-recovery.membership.", &[interruption, pass()]);
+        checkout.expect(code, &format!("(echo $BASHPID >pid; exec {signoff}); exit $?"));
+        for other in ["NIGHTLY_SEED=8", "NIGHTLY_TIME_LIMIT=5"] {
+            let output = checkout.expect(254, &format!("{other} {signoff}"));
+            assert!(output.contains("the interrupted sign-off has master seed 7"), "{output}");
+        }
+        let output = checkout.expect(final_code, &format!("NIGHTLY_SEED= {signoff}"));
+        assert_line(&output, "step 2 of 3; this tier needs about 1m more");
+        assert_eq!(["none", "membership", "combined"].map(|nemesis| calls(&checkout, nemesis)), [1, 2, 1]);
+        assert_line(&document(&checkout), "| master seed | 7 |");
+        let failure = if final_code == 1 { ", 1 INVALID" } else { "" };
+        assert_line(&document(&checkout), &format!("| jepsen | 3 valid{failure} |*"));
+        assert!(!document(&checkout).contains("did not finish") && !document(&checkout).contains("interrupted"));
+    }
 }
