@@ -28,7 +28,8 @@ pub fn is_job_bug(mutant: &str) -> bool {
 /// # Errors
 /// No job could be created, a file could not be used, or a process could not be started.
 pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<String>> {
-    let mut jobs = Jobs { settings, started: Vec::new(), running: None, panics: Vec::new() };
+    let script = settings.write("gossip-job", processes::SCRIPT)?;
+    let mut jobs = Jobs { settings, script, started: Vec::new(), running: None, panics: Vec::new() };
     while !*over.borrow() {
         if jobs.running.is_none() {
             jobs.start_next().await?;
@@ -41,6 +42,8 @@ pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<
 #[derive(Debug)]
 struct Job {
     list: List,
+    /// The folder of its stored results. The workers of every second job print their output instead.
+    results: Option<String>,
     /// The first exit code that reported the job's outcome.
     exit_code: Option<i32>,
 }
@@ -49,6 +52,7 @@ struct Job {
 #[derive(Debug)]
 struct Jobs {
     settings: Settings,
+    script: String,
     started: Vec<Job>,
     /// The processes of the last job, until it ends.
     running: Option<Processes>,
@@ -61,8 +65,9 @@ impl Jobs {
         let file = self.settings.write(&format!("{}.txt", list.job), &list.items.join("\n"))?;
         // A fault can interrupt the command. The next call repeats it, which must be safe.
         if self.settings.succeed(&["run", "create", &list.job, "--lines", &file]).await.is_ok() {
-            self.running = Some(Processes::start(&self.settings, &list.job)?);
-            self.started.push(Job { list, exit_code: None });
+            let results = self.started.len().is_multiple_of(2).then(|| self.settings.path("results"));
+            self.running = Some(Processes::start(&self.settings, &list.job, &self.script, results.as_deref())?);
+            self.started.push(Job { list, results, exit_code: None });
         }
         Ok(())
     }
@@ -92,17 +97,21 @@ impl Jobs {
         self.stop().await;
         let output = processes::output(&self.settings)?;
         for job in &self.started {
-            self.record(job, &output).await;
+            self.record(job, &output).await?;
         }
         Ok(self.panics)
     }
 
-    async fn record(&self, job: &Job, output: &str) {
+    async fn record(&self, job: &Job, logs: &str) -> Result<()> {
         let Settings { recorder, process, .. } = &self.settings;
         let list = &job.list;
+        let stored = match &job.results {
+            Some(folder) => Some(self.settings.run(&["run", "results", &list.job, "--results", folder]).await?),
+            None => None,
+        };
+        let output = &stored.as_ref().map_or(logs.into(), |stored| String::from_utf8_lossy(&stored.stdout));
         let name = Value::map([("job", list.job.as_str())]);
-        for (f, happened) in
-            [("split-job", list.was_split(output)), ("break-worker", list.reached_broken_worker(output))]
+        for (f, happened) in [("split-job", list.was_split(output)), ("break-worker", list.reached_broken_worker(logs))]
         {
             if happened {
                 recorder.nemesis(f, name.clone(), None);
@@ -110,12 +119,15 @@ impl Jobs {
         }
         let request = name.with("items", list.items.clone()).with("bad", list.bad()).with("final?", true);
         let call = recorder.invoke(*process, "read-job", request.clone());
-        match self.outcome(job, request.with("processed", list.processed(output))).await {
+        let results_code = stored.as_ref().map(|stored| i64::from(stored.status.code().unwrap_or(-1)));
+        let value = request.with("processed", list.processed(output)).with("results-exit-code", results_code);
+        match self.outcome(job, value).await {
             Ok(outcome) => call.ok(|_| outcome),
             Err(error) => {
                 call.failed(&failure("NO_OUTCOME", true, format!("{error:#}")));
             }
         }
+        Ok(())
     }
 
     /// Adds the job status reported by `gossipctl`, before and after its failed items are skipped.

@@ -87,10 +87,16 @@
   [test command]
   (sh "cd " dir " && " (command-line test command)))
 
+(defn run-with-exit-code
+  "Runs an installed client program, and returns its output followed by a line with
+  its exit code. Its errors go to gossipctl.log."
+  [test command]
+  (sh "cd " dir " && " (command-line test command) " 2>>gossipctl.log; echo $?"))
+
 (defn exit-code
   "Runs an installed client program, and returns its exit code."
   [test command]
-  (parse-long (sh "cd " dir " && " (command-line test command) " >&2; echo $?")))
+  (parse-long (peek (str/split-lines (run-with-exit-code test command)))))
 
 (defn handler
   "A handler for an operation that runs commands on nodes. `(f test value)`

@@ -5,7 +5,8 @@
 //!
 //! A `:read-job` invocation lists a job's `:items`, and the `:bad` ones that no worker can process. Its completion adds
 //! `:processed`, `:failed`, the `:exit-code` that reported the outcome, and optionally `:exit-code-after-skip`. An item
-//! may be processed more than once.
+//! may be processed more than once. With `:results-exit-code`, `:processed` is the output of `run results`, which must have each item
+//! once, in input order.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +17,9 @@ use crate::history::{Call, Name, Value, name};
 
 /// The maximum number of items listed in a message.
 const MAX_EXAMPLES: usize = 3;
+
+/// The exit code of `run results` if an item has no result.
+const INCOMPLETE: i64 = 5;
 
 /// Returns `tally` with the violations of `invariant` added.
 pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, mut tally: Tally) -> Tally {
@@ -56,6 +60,15 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
     if (call.output_int("exit-code") == Some(0)) != bad.is_empty() {
         problems.push((S4, format!("the exit code is wrong for a job with {} failing items", bad.len())));
     }
+    if let Some(code) = call.output_int("results-exit-code") {
+        let in_order = list("items").iter().filter(|item| processed.contains(&name(item)));
+        if !in_order.eq(list("processed")) {
+            problems.push((S4, "the stored results repeat an item, or are not in input order".to_owned()));
+        }
+        if code != if bad.is_empty() { 0 } else { INCOMPLETE } {
+            problems.push((S4, format!("`run results` exits with {code} for a job with {} failing items", bad.len())));
+        }
+    }
     if let Some(code) = call.output_int("exit-code-after-skip").filter(|code| *code != 0) {
         problems.push((S4, format!("the exit code is {code} after the failed items were skipped")));
     }
@@ -88,6 +101,9 @@ mod tests {
             (r#"["b"]"#, r#"["b" "b"]"#, "more than once"),
             (":exit-code 5", ":exit-code 0", "the exit code is wrong"),
             ("skip 0", "skip 5", "the exit code is 5 after"),
+            (r#""a"]"#, r#""a"] :results-exit-code 5"#, "the stored results repeat an item"),
+            (r#"["a" "c" "a"]"#, r#"["c" "a"] :results-exit-code 5"#, "not in input order"),
+            (r#" "a"]"#, "] :results-exit-code 0", "`run results` exits with 0"),
         ] {
             let found = violations("ok", &right.replace(correct, wrong));
             assert!(found.len() == 1 && found[0].contains(message), "{message}: {found:?}");

@@ -1,4 +1,4 @@
-//! A job's items, the commands that process them, and the output that shows what was processed.
+//! A job's items, and the output that shows what was processed.
 
 use std::collections::BTreeSet;
 
@@ -8,19 +8,6 @@ const ITEMS: u64 = 200;
 
 /// The number of consecutive slow items. They keep one worker busy for long enough that idle workers split its shard.
 const SLOW_ITEMS: u64 = 40;
-
-/// The script of a healthy worker. Its argument is the item.
-pub(super) const HEALTHY: &str = r#"
-case $1 in
-    poison-*) echo "cannot parse $1" >&2; exit 3 ;;
-    hang-*) exec sleep 60 ;;
-    slow-*) sleep 0.1 ;;
-esac
-echo "processed $GOSSIP_RUN $GOSSIP_SHARD $1"
-"#;
-
-/// The script of the broken worker.
-pub(super) const BROKEN: &str = r#"echo "disk full in $GOSSIP_RUN" >&2; exit 1"#;
 
 #[derive(Debug)]
 pub(super) struct List {

@@ -3,11 +3,17 @@
 use anyhow::Result;
 
 use super::is_job_bug;
-use super::list::{BROKEN, HEALTHY};
 use crate::gossipctl::{Settings, Supervised};
 
-/// Each worker's name and script. The broken worker starts first, so that it gets a shard.
-const WORKERS: [(&str, &str); 4] = [("w1-broken", BROKEN), ("w2", HEALTHY), ("w3", HEALTHY), ("w4", HEALTHY)];
+pub(super) const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-job");
+
+/// Each worker's name, flags and arguments for the script. The broken worker starts first, so that it gets a shard.
+const WORKERS: [(&str, &[&str], &[&str]); 4] = [
+    ("w1-broken", &[], &["broken", "{}"]),
+    ("w2", &[], &["healthy", "{}"]),
+    ("w3", &["--persistent"], &["healthy"]),
+    ("w4", &["--persistent"], &["healthy"]),
+];
 
 const WORK_FLAGS: [&str; 8] = ["--lease", "4s", "--tries", "3", "--stall", "1500ms", "--grace", "200ms"];
 
@@ -15,12 +21,13 @@ const WORK_FLAGS: [&str; 8] = ["--lease", "4s", "--tries", "3", "--stall", "1500
 pub(super) struct Processes(Vec<Supervised>);
 
 impl Processes {
-    pub(super) fn start(settings: &Settings, job: &str) -> Result<Self> {
+    pub(super) fn start(settings: &Settings, job: &str, script: &str, results: Option<&str>) -> Result<Self> {
         let mutant = settings.mutant.iter().filter(|mutant| is_job_bug(mutant));
         let mutant: Vec<&str> = mutant.flat_map(|mutant| ["--mutant", mutant]).collect();
-        let workers = WORKERS.map(|(name, script)| {
-            let command = ["--", "sh", "-c", script, "sh", "{}"];
-            (name, [&["work", job, "--worker", name][..], &WORK_FLAGS, &mutant, &command].concat())
+        let results: Vec<&str> = results.into_iter().flat_map(|folder| ["--results", folder]).collect();
+        let workers = WORKERS.map(|(name, flags, arguments)| {
+            let work = ["work", job, "--worker", name];
+            (name, [&work[..], &WORK_FLAGS, flags, &results, &mutant, &["--", "sh", script], arguments].concat())
         });
         let start = |(name, arguments): (&str, Vec<&str>)| settings.start(name, &arguments, &format!("{name}.log"));
         workers.into_iter().chain([("wait", vec!["wait", job])]).map(start).collect::<Result<_>>().map(Processes)
@@ -47,5 +54,5 @@ impl Processes {
 
 /// Everything that the workers have written, for all jobs.
 pub(super) fn output(settings: &Settings) -> Result<String> {
-    WORKERS.iter().map(|(name, _)| Ok(settings.read(&format!("{name}.log"))? + "\n")).collect()
+    WORKERS.iter().map(|(name, ..)| Ok(settings.read(&format!("{name}.log"))? + "\n")).collect()
 }

@@ -3,12 +3,15 @@
   killed and paused with their nodes.
 
   Each list has an item that always fails, one that hangs, and a series of slow
-  ones that idle workers must split. One worker fails on every item. :read-job
-  records each job's outcome for `gossip-verify` to check."
+  ones that idle workers must split. One worker fails on every item, and two are
+  persistent (resources/gossip-job). If the nodes share a folder, every second job
+  stores its results there. :read-job records each job's outcome for
+  `gossip-verify` to check."
   (:require
    [clojure.string :as str]
    [gossip-rs.node :as node]
    [gossip-rs.random :as random]
+   [gossip-rs.shared :as shared]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
    [jepsen.control.util :as cu]
@@ -20,23 +23,19 @@
   "The exit codes that report a job's outcome: done, or only failed items left."
   [0 5])
 
-(def ^:private healthy-script
-  "case $1 in
-     poison-*) echo \"cannot parse $1\" >&2; exit 3 ;;
-     hang-*) exec sleep 60 ;;
-     slow-*) sleep 0.1 ;;
-   esac
-   echo \"processed $GOSSIP_RUN $GOSSIP_SHARD $1\"")
-
-(def ^:private broken-script
-  "echo \"disk full in $GOSSIP_RUN\" >&2; exit 1")
+(def ^:private script "gossip-job")
 
 (def ^:private workers
-  "The broken worker starts first, so that it gets a shard."
-  [["w1-broken" broken-script]
-   ["w2" healthy-script]
-   ["w3" healthy-script]
-   ["w4" healthy-script]])
+  "Each has a name, flags, and arguments for the script. The broken worker starts
+  first, so that it gets a shard."
+  [["w1-broken" [] ["broken" "{}"]]
+   ["w2" [] ["healthy" "{}"]]
+   ["w3" ["--persistent"] ["healthy"]]
+   ["w4" ["--persistent"] ["healthy"]]])
+
+(defn- results-flag
+  [test results?]
+  (if results? ["--results" (shared/path test "job-results")] []))
 
 (defn- items
   "A job's 200 items."
@@ -54,7 +53,7 @@
              :else        (str "item-" i))))))
 
 (defn- start-job!
-  [jobs test {:keys [job]}]
+  [jobs test {:keys [job results?]}]
   (let [nodes (:nodes test)
         file  (node/path (str job ".txt"))
         start (fn [node name & arguments]
@@ -67,13 +66,14 @@
     (c/with-node test (first nodes)
       (c/su (cu/write-file! (str/join "\n" (items (:test-seed test) job)) file))
       (node/run-program test (node/gossipctl test "run" "create" job "--lines" file)))
-    (doseq [[[worker script] node] (map vector workers (cycle (reverse nodes)))]
+    (doseq [[[worker flags arguments] node] (map vector workers (cycle (reverse nodes)))]
       (start node (str job "-" worker)
              "work" job "--worker" worker
              "--lease" "4s" "--tries" 4 "--stall" "1500ms" "--grace" "200ms"
-             "--" "sh" "-c" script "sh" "{}"))
+             flags (results-flag test results?)
+             "--" (node/path script) arguments))
     (start (first nodes) job "wait" job)
-    (swap! jobs conj {:job job})
+    (swap! jobs conj {:job job, :results? results?})
     nil))
 
 (defn- await-job!
@@ -84,7 +84,7 @@
                     (supervisor/await-exit job))]
     (c/with-all-nodes test
       (supervisor/stop! (str job "-")))
-    (swap! jobs #(conj (pop %) {:job job, :exit-code code}))
+    (swap! jobs #(conj (pop %) (assoc (peek %) :exit-code code)))
     {:exit-code code}))
 
 (defn- output
@@ -94,6 +94,14 @@
          (node/sh "grep -aw -- " (c/escape job) " " (node/path log) " || true"))
        vals
        (mapcat str/split-lines)))
+
+(defn- stored-results
+  "The lines of `run results`, and its exit code."
+  [test job]
+  (let [command (node/gossipctl test "run" "results" job (results-flag test true))
+        lines   (c/with-node test (first (:nodes test))
+                  (str/split-lines (node/run-with-exit-code test command)))]
+    {:lines (pop lines), :exit-code (parse-long (peek lines))}))
 
 (defn- failed-items
   [test job]
@@ -107,11 +115,13 @@
   (node/exit-code test (node/gossipctl test "wait" job)))
 
 (defn- read-job!
-  [jobs events test {:keys [job]}]
+  [jobs events test {:keys [job results?]}]
   (let [code      (or (:exit-code (first (filter #(= job (:job %)) @jobs)))
                       (throw (ex-info "the job did not finish in time" {})))
         lines     (output test job)
-        processed (keep #(re-matches #"processed \S+ (\S+) (\S+)" %) lines)
+        stored    (when results? (stored-results test job))
+        processed (keep #(re-matches #"processed \S+ (\S+) (\S+)" %)
+                        (:lines stored lines))
         slow      (filter #(str/starts-with? (peek %) "slow-") processed)]
     (when (next (distinct (map second slow)))
       (swap! events update :split-job conj job))
@@ -121,6 +131,9 @@
       (cond-> {:processed (mapv peek processed)
                :failed    (failed-items test job)
                :exit-code code}
+        stored
+        (assoc :results-exit-code (:exit-code stored))
+
         ;; An older build may not support skipping.
         (and (pos? code) (not (:old-bin test)))
         (assoc :exit-code-after-skip (exit-code-after-skip test job))))))
@@ -135,20 +148,24 @@
 
 (defn- read-jobs
   [seed jobs]
-  (for [{:keys [job]} jobs
-        :let          [items (items seed job)]]
+  (for [{:keys [job results?]} jobs
+        :let                   [items (items seed job)]]
     {:f     :read-job
-     :value {:job    job
-             :items  items
-             :bad    (filterv #(re-find #"^(poison|hang)-" %) items)
-             :final? true}}))
+     :value {:job      job
+             :results? results?
+             :items    items
+             :bad      (filterv #(re-find #"^(poison|hang)-" %) items)
+             :final?   true}}))
 
 (defn part
   [{:keys [test-seed]}]
-  (let [jobs   (atom [])
-        events (atom {:split-job [], :break-worker []})]
+  (let [jobs    (atom [])
+        events  (atom {:split-job [], :break-worker []})
+        shared? (atom true)]
     {:generator       (for [number (range)]
-                        [{:f :start-job, :value {:job (str "job-" number)}}
+                        [(delay {:f     :start-job
+                                 :value {:job      (str "job-" number)
+                                         :results? (and @shared? (even? number))}})
                          (finish-job jobs)
                          (gen/sleep 0.2)])
      :final-generator (gen/phases (gen/time-limit 60 (finish-job jobs))
@@ -156,6 +173,10 @@
      :handlers        {:start-job (node/handler (partial start-job! jobs))
                        :await-job (node/handler (partial await-job! jobs))
                        :read-job  (node/handler (partial read-job! jobs events))}
-     :setup-node      (fn [test _]
-                        (node/install-gossipctl! test))
+     :setup-node      (fn [test node]
+                        (when (shared/problem test node false)
+                          (reset! shared? false))
+                        (node/install-gossipctl! test)
+                        (node/install-script! script))
+     :teardown-node   shared/remove!
      :events          (fn [] @events)}))

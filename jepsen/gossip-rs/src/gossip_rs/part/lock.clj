@@ -41,8 +41,7 @@
                                 "--wait" (if final? "20s" "5s")
                                 "--" (node/path script) (set-file test) element mode)]
     (c/with-node test node
-      (node/sh "cd " node/dir " && " (node/command-line test command)
-               " 2>>gossipctl.log; echo $?"))))
+      (node/run-with-exit-code test command))))
 
 (defn completion
   "Completes an update, given the result of `hold-lock!`."
