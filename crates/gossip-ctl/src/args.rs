@@ -1,6 +1,8 @@
 //! The command line of `gossipctl`.
 
+mod certs;
 mod job;
+mod lease;
 mod lock;
 mod quota;
 mod run;
@@ -15,9 +17,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossip_client::{Consistency, ShardStatus};
 use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 
-use super::parse::{self, Key, Limit, Retention, ShardArg};
+use super::parse::{self, Limit, Retention, ShardArg};
+pub use certs::{CertsCommand, CertsDir, IssueArgs};
 use job::WORK_HELP;
 pub use job::{JobInput, Selection};
+pub use lease::{Held, LeaseCommand, NewLease};
 use lock::LOCK_HELP;
 pub use lock::Lock;
 pub use quota::{QuotaCommand, SetQuota};
@@ -184,55 +188,6 @@ pub struct Check {
     pub election_timeout_ms: u64,
 }
 
-#[derive(Debug, Subcommand)]
-pub enum CertsCommand {
-    /// Create a CA, valid for ten years. Distribute ca.crt, and keep ca.key private
-    Init {
-        #[command(flatten)]
-        directory: CertsDir,
-    },
-    /// Create or renew the certificates of nodes: NAME.crt and NAME.key
-    Node {
-        /// Each node's --id; `*` matches any node
-        #[arg(required = true, value_name = "NAME")]
-        names: Vec<String>,
-        #[command(flatten)]
-        issue: IssueArgs,
-    },
-    /// Create or renew a client's certificate, for example worker-search.crt and worker-search.key
-    Client {
-        /// operator, or with a tenant operator/T, worker/T, reader/T; `*` is every tenant
-        #[arg(required = true, value_name = "ROLE")]
-        roles: Vec<String>,
-        #[command(flatten)]
-        issue: IssueArgs,
-    },
-    /// Show the subject, roles and expiry of certificates
-    Show {
-        #[arg(required = true)]
-        files: Vec<PathBuf>,
-    },
-}
-
-#[derive(Args, Debug)]
-pub struct CertsDir {
-    /// Where ca.crt and ca.key are, and where new files go
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    pub dir: PathBuf,
-}
-
-#[derive(Args, Debug)]
-pub struct IssueArgs {
-    #[command(flatten)]
-    pub directory: CertsDir,
-    /// How long the certificates are valid
-    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
-    pub days: u32,
-    /// Write FILE.crt and FILE.key, if the default name belongs to another certificate
-    #[arg(long, value_name = "FILE")]
-    pub name: Option<String>,
-}
-
 /// Membership changes.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -258,82 +213,6 @@ pub enum ClusterCommand {
     Replace {
         /// The node's name
         name: String,
-    },
-}
-
-/// Mutations of one shard.
-#[derive(Debug, Subcommand)]
-pub enum LeaseCommand {
-    /// Take one shard's lease
-    Acquire {
-        run: String,
-        shard: String,
-        #[command(flatten)]
-        lease: NewLease,
-    },
-    /// Take the lease of the next free shard
-    Claim {
-        run: String,
-        #[command(flatten)]
-        lease: NewLease,
-    },
-    /// Extend a lease
-    Renew {
-        #[command(flatten)]
-        held: Held,
-        /// The new length, counted from now
-        #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "30s")]
-        lease: Duration,
-    },
-    /// Move the cursor forward
-    Checkpoint {
-        #[command(flatten)]
-        held: Held,
-        /// The last key that is fully processed
-        #[arg(long, value_parser = parse::key)]
-        key: Key,
-        /// Data that the next holder needs to resume
-        #[arg(long, value_parser = parse::key)]
-        token: Option<Key>,
-    },
-    /// Release a lease
-    Release {
-        #[command(flatten)]
-        held: Held,
-    },
-    /// End a shard as done
-    Complete {
-        #[command(flatten)]
-        held: Held,
-        /// A final checkpoint
-        #[arg(long, value_parser = parse::key)]
-        key: Option<Key>,
-    },
-    /// Set a shard aside until it is unparked
-    Park {
-        #[command(flatten)]
-        held: Held,
-        /// Why the shard is parked
-        #[arg(long, default_value = "")]
-        reason: String,
-    },
-    /// Make a parked shard active again
-    Unpark { run: String, shard: String },
-    /// Split a shard, replacing it with its children
-    SplitReplace {
-        #[command(flatten)]
-        held: Held,
-        /// The keys to cut at; each starts a new child
-        #[arg(required = true, value_parser = parse::key)]
-        cuts: Vec<Key>,
-    },
-    /// Move the right part of a shard to a new one, keeping the lease on the left
-    SplitResidual {
-        #[command(flatten)]
-        held: Held,
-        /// The first key of the new shard
-        #[arg(value_parser = parse::key)]
-        at: Key,
     },
 }
 
@@ -435,33 +314,6 @@ pub enum ShardCommand {
         #[arg(long)]
         start: bool,
     },
-}
-
-/// The arguments for acquiring a lease.
-#[derive(Args, Debug)]
-pub struct NewLease {
-    /// The worker id
-    #[arg(long, env = "GOSSIP_WORKER")]
-    pub worker: String,
-    /// The lease's length
-    #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "30s")]
-    pub lease: Duration,
-    /// How long to queue if no shard is free
-    #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "0s")]
-    pub wait: Duration,
-}
-
-/// The arguments that identify a held lease.
-#[derive(Args, Debug)]
-pub struct Held {
-    pub run: String,
-    pub shard: String,
-    /// The worker id that holds the lease
-    #[arg(long, env = "GOSSIP_WORKER")]
-    pub worker: String,
-    /// The fence of the grant
-    #[arg(long)]
-    pub fence: u64,
 }
 
 /// A shard's status.
