@@ -33,7 +33,7 @@ pub struct Job {
     pub metadata: String,
 }
 
-/// The type of a job's items.
+/// The type of a job's items. A version that does not know a kind refuses the job, so a new kind needs no new [`FORMAT`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -41,6 +41,19 @@ pub enum Kind {
     Ids,
     Dates,
     Uuids,
+    Csv,
+    Jsonl,
+}
+
+impl Kind {
+    /// Whether the items are stored in the cluster. Other items are computed from their position.
+    pub fn is_list(self) -> bool {
+        self == Kind::Lines || self.has_columns()
+    }
+
+    pub fn has_columns(self) -> bool {
+        matches!(self, Kind::Csv | Kind::Jsonl)
+    }
 }
 
 impl Job {
@@ -114,5 +127,7 @@ mod tests {
         assert_eq!(Job::decode(&job(5).encode()), Ok(Some(job(5))));
         assert_eq!(Job::decode(br#"{"kind":"ids"}"#), Ok(None));
         assert!(Job::decode(&Job { gossip_job: 2, ..job(5) }.encode()).unwrap_err().contains("newer version"));
+        let unknown_kind = br#"{"gossip_job":1,"kind":"other","items":5,"input":""}"#;
+        assert!(Job::decode(unknown_kind).unwrap_err().contains("newer version"));
     }
 }

@@ -20,7 +20,7 @@ use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 use super::parse::{self, Limit, Retention, ShardArg};
 pub use certs::{CertsCommand, CertsDir, IssueArgs};
 use job::WORK_HELP;
-pub use job::{JobInput, Selection};
+pub use job::{CsvOptions, JobInput, Preview, Selection, Wait};
 pub use lease::{Held, LeaseCommand, NewLease};
 use lock::LOCK_HELP;
 pub use lock::Lock;
@@ -41,6 +41,7 @@ Exit codes:
   4    `check` found the machines too slow
   5    `wait`, `work`: the run failed or was cancelled, or failed items remain
   6    `work`: too many items in a row failed on this machine
+  7    `wait`: the run had not ended by --deadline
   251  `lock`: the cluster refused the request or did not respond
   252  `lock`: the lock is held
   253  `lock`: the lock was lost. Otherwise `lock` exits as its command did
@@ -89,7 +90,7 @@ pub struct Global {
     /// The namespace for runs
     #[arg(long, env = "GOSSIP_TENANT", default_value = "default", global = true)]
     pub tenant: String,
-    /// How long to retry, not counting --wait
+    /// How long to retry a request, not counting --wait
     #[arg(long, env = "GOSSIP_TIMEOUT", value_name = "TIME", value_parser = parse::some_time, default_value = "10s", global = true)]
     pub timeout: Duration,
     /// Use TLS, and trust nodes signed by this CA
@@ -171,9 +172,14 @@ pub enum Command {
     Watch { run: String },
     /// Run a command for each item of a job or a pool, or for each shard of any other run
     #[command(after_help = WORK_HELP)]
-    Work(Work),
+    Work {
+        #[command(flatten)]
+        args: Work,
+        #[command(flatten)]
+        preview: Preview,
+    },
     /// Show a run's progress until it ends; exit 0 only if everything is done or skipped
-    Wait { run: String },
+    Wait(Wait),
     /// Inside `work`: print the keys from stdin that the shard still needs, sorted
     Todo,
 }
@@ -224,6 +230,10 @@ pub enum RunCommand {
     Add(PoolItems),
     /// Remove items and their cursors from a pool, all or none. Their commands are stopped
     Remove(PoolItems),
+    /// List the tenant's runs
+    List,
+    /// Show a run
+    Get { run: String },
     #[command(flatten)]
     Call(RunCall),
     #[command(flatten)]
@@ -250,15 +260,13 @@ pub enum JobCommand {
     Retry(Selection),
     /// Give up on failed items, so that the run can end as done
     Skip(Selection),
+    /// Forget the progress of a job, so that all of its items run again
+    Reset { run: String },
 }
 
 /// The commands that send a single request.
 #[derive(Debug, Subcommand)]
 pub enum RunCall {
-    /// List the tenant's runs
-    List,
-    /// Show a run
-    Get { run: String },
     /// Start a run, so that workers can acquire its shards
     Start { run: String },
     /// Limit how many commands or leases a run has at once

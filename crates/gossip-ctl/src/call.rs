@@ -56,7 +56,7 @@ pub(super) async fn call(client: &Client, global: &Global, op: OpId, call: Call)
 async fn execute(client: &Client, consistency: Consistency, op: OpId, call: Call) -> Result<Report, Failed> {
     match call {
         Call::Cluster(command) => members::change(client, op, command).await,
-        Call::Run(command) => run(client, consistency, op, command).await,
+        Call::Run(command) => run(client, op, command).await,
         Call::Shard(command) => shard(client, consistency, op, command).await,
         Call::Tenants => {
             let page =
@@ -67,7 +67,7 @@ async fn execute(client: &Client, consistency: Consistency, op: OpId, call: Call
     }
 }
 
-async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCall) -> Result<Report, Failed> {
+async fn run(client: &Client, op: OpId, command: RunCall) -> Result<Report, Failed> {
     let changed = match command {
         RunCall::Start { run } => client.start_run(op, &run).await,
         RunCall::Complete { run } => client.complete_run(op, &run).await,
@@ -76,14 +76,6 @@ async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCa
         RunCall::Delete { run } => {
             client.delete_run(op, &run).await.map_err(mutation)?;
             return Ok(under(op, show::done(format!("{run} was deleted"), json!({ "run": run }))));
-        }
-        RunCall::List => {
-            let page = async |after: Option<String>| client.list_runs(after.as_deref(), pages::SIZE, consistency).await;
-            return Ok(show::runs(&pages::all(page).await.map_err(read)?));
-        }
-        RunCall::Get { run } => {
-            let run = client.run_load(&run, consistency).await.map_err(read)?;
-            return Ok(show::run_details(&run.value));
         }
         RunCall::Retain { run, retention: Retention(retention) } => {
             client.set_run_retention(op, &run, retention).await.map_err(mutation)?;

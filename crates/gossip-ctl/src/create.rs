@@ -11,14 +11,14 @@ use crate::show::{self, Report};
 use crate::{job, outcome, pool};
 
 pub(crate) async fn create(client: &Client, op: OpId, args: Create) -> Result<Report, Failure> {
-    let Create { run, metadata, input, pool, retain } = args;
+    let Create { run, metadata, input, csv_options, pool, retain } = args;
     if let Some(retention) = retain {
         check_retention(client, retention).await?;
     }
     let mut report = if pool {
         pool::items::create(client, op, &run, metadata, input.lines.as_deref()).await?
     } else if input.is_given() {
-        job::create::create(client, &run, &input, metadata).await?
+        job::create::create(client, &run, &input, &csv_options, metadata).await?
     } else {
         outcome::mutate(op, async { Ok(show::run(&client.create_run(op, &run, metadata.into_bytes()).await?)) }).await?
     };

@@ -26,6 +26,8 @@ pub enum Exit {
     Incomplete = 5,
     /// Too many items in a row failed on this worker.
     WorkerFailing = 6,
+    /// `wait` reached its deadline.
+    StillRunning = 7,
     /// `work` was stopped by a signal: 128 plus its number, as in a shell.
     Hangup = 129,
     Interrupt = 130,
@@ -80,6 +82,7 @@ pub(crate) enum Failure {
     Internal(String),
     Incomplete(String),
     WorkerFailing(String),
+    StillRunning(String),
     Stopped(Signal),
     NotLocked(Box<Error>),
     LockLost(String),
@@ -143,6 +146,7 @@ impl Failure {
             Failure::Internal(message) => local("BROKEN", message, Exit::Broken),
             Failure::Incomplete(message) => local("INCOMPLETE", message, Exit::Incomplete),
             Failure::WorkerFailing(message) => local("WORKER_FAILING", message, Exit::WorkerFailing),
+            Failure::StillRunning(message) => local("STILL_RUNNING", message, Exit::StillRunning),
             Failure::Stopped(Signal::SIGHUP) => Exit::Hangup.into(),
             Failure::Stopped(Signal::SIGINT) => Exit::Interrupt.into(),
             Failure::Stopped(Signal::SIGQUIT) => Exit::Quit.into(),

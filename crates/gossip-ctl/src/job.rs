@@ -4,9 +4,14 @@
 pub(crate) mod blocks;
 pub(crate) mod create;
 pub(crate) mod failed;
+mod jsonl;
+pub(crate) mod layout;
 pub(crate) mod list;
 pub(crate) mod progress;
+pub(crate) mod reset;
 pub(crate) mod sequence;
+mod table;
+mod text;
 pub(crate) mod unsplit;
 pub(crate) mod wait;
 
@@ -16,10 +21,26 @@ use gossip_client::{Client, Consistency, Cursor, Error, RunInfo, ShardInfo, Shar
 use gossip_common::job::{Job, ShardState};
 
 use crate::failure::Failure;
+use blocks::Block;
+use layout::Layout;
 
 /// The run's job, or `None` if its shards were registered by hand.
 pub(crate) fn of(run: &RunInfo) -> Result<Option<Job>, Failure> {
     Job::decode(&run.metadata).map_err(|error| Failure::Internal(format!("{}: {error}", run.run)))
+}
+
+/// The name of the root shard that starts at `position`.
+fn root_name(job: &Job, position: u64) -> String {
+    format!("s{}", String::from_utf8_lossy(&job.key(position)))
+}
+
+/// Reads the layout from the job's first block. Returns `None` if the items have no columns.
+pub(crate) async fn layout(client: &Client, run: &str, job: &Job) -> Result<Option<Layout>, Error> {
+    if !job.kind.has_columns() {
+        return Ok(None);
+    }
+    let shard = client.get_shard(run, &root_name(job, 0), Consistency::Linearizable).await?.value;
+    Ok(Block::unpack(&shard.metadata, &(0..1)).and_then(|block| block.layout().cloned()))
 }
 
 /// The positions of a shard's unprocessed items.

@@ -20,6 +20,7 @@ mod pool;
 mod quota;
 mod ranges;
 mod results;
+mod runs;
 pub mod show;
 mod work;
 
@@ -28,7 +29,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
-use gossip_client::{Client, Error, OpId, Options, Tls};
+use gossip_client::{Client, Consistency, Error, OpId, Options, Tls};
 use gossip_common::logs;
 
 use args::{Cli, Command, Global, JobCommand, QuotaCommand, RunCommand, ShardCommand};
@@ -58,7 +59,7 @@ fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) 
         Err(help) if matches!(help.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
             return write!(out, "{help}").map_or(Exit::Broken, |()| Exit::Done).into();
         }
-        Err(error) if asks_json(&line) => {
+        Err(error) if has_flag(&line, "--json") => {
             return Failure::Usage(error.to_string()).report(true, err);
         }
         // clap's message includes the usage text.
@@ -69,7 +70,7 @@ fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) 
         Ok(runtime) => runtime,
         Err(error) => return Failure::Internal(error.to_string()).report(json, err),
     };
-    let outcome = runtime.block_on(execute(cli, out));
+    let outcome = runtime.block_on(execute(cli, has_flag(&line, "--timeout"), out));
     runtime.shutdown_timeout(EXIT_TIMEOUT);
     outcome.map_or_else(|failure| failure.report(json, err), |()| Exit::Done.into())
 }
@@ -92,7 +93,8 @@ fn client(global: &Global) -> Result<Client, Failure> {
     }
 }
 
-async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
+/// `has_timeout` says that `--timeout` was typed, which users may take for a limit on the whole command.
+async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(), Failure> {
     let Cli { global, command } = cli;
     // Created on demand, because some commands need neither a cluster nor the TLS files.
     let client = || client(&global);
@@ -115,8 +117,12 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Watch { run } | Command::Run(RunCommand::Watch { run }) => {
             return watch(&client()?, &global, &run, out).await;
         }
-        Command::Work(command) => {
-            let outcome = work::work(client()?, global.json, command).await;
+        Command::Work { args, preview } => {
+            let outcome = if preview.dry_run {
+                work::dry_run(&client()?, global.json, &args, out).await
+            } else {
+                work::work(client()?, global.json, has_timeout, args).await
+            };
             logs::finish();
             return outcome;
         }
@@ -138,7 +144,7 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
             };
             return Ok(print(out, &global, &report)?);
         }
-        Command::Wait { run } => return job::wait::wait(&client()?, &run, global.json, out).await,
+        Command::Wait(args) => return job::wait::wait(&client()?, &args, global.json, has_timeout, out).await,
         Command::Todo => return work::todo::todo(io::stdin().lock(), out),
         Command::Check(command) => {
             let (report, is_fast) = check::check(&client()?, &command).await?;
@@ -161,6 +167,15 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Run(RunCommand::Remove(command)) => {
             let client = client()?;
             return Ok(print(out, &global, &pool::items::remove(&client, op_id(&client, &global), command).await?)?);
+        }
+        Command::Run(RunCommand::List) => {
+            let client = reader(&client()?, &global);
+            return Ok(print(out, &global, &outcome::with_index(runs::list(&client, global.consistency())).await?)?);
+        }
+        Command::Run(RunCommand::Get { run }) => {
+            let client = reader(&client()?, &global);
+            let report = outcome::with_index(runs::get(&client, &run, global.consistency())).await?;
+            return Ok(print(out, &global, &report)?);
         }
         Command::Run(RunCommand::Call(command)) => Call::Run(command),
         Command::Run(RunCommand::Job(command)) => {
@@ -209,14 +224,22 @@ async fn job_command(client: &Client, global: &Global, command: JobCommand) -> R
         },
         JobCommand::Retry(selection) => job::failed::retry(client, &selection).await,
         JobCommand::Skip(selection) => job::failed::skip(client, &selection).await,
+        JobCommand::Reset { run } => job::reset::reset(client, &run).await,
     }
 }
 
 async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Write) -> Result<(), Failure> {
     let mut watch = client.watch_run(run);
     let mut last_printed = String::new();
+    let mut is_pool = None;
     while let Some(change) = watch.next().await {
-        let report = show::change(&change?.value);
+        let change = change?;
+        if is_pool.is_none() {
+            // Like the watch itself, this read needs no majority. If it fails, the next change repeats it.
+            let load = client.at_least(change.applied).run_load(run, Consistency::Stale).await;
+            is_pool = load.ok().map(|load| load.value.pool);
+        }
+        let report = show::change(&change.value, is_pool == Some(true));
         // A renewal or a checkpoint changes nothing that is shown here.
         if global.json || report.text != last_printed {
             print(out, global, &report)?;
@@ -231,7 +254,8 @@ fn print(out: &mut dyn Write, global: &Global, report: &Report) -> io::Result<()
     if global.json { writeln!(out, "{}", report.json) } else { writeln!(out, "{}", report.text) }
 }
 
-/// Whether an invalid command line asks for JSON.
-fn asks_json(line: &[std::ffi::OsString]) -> bool {
-    line.iter().take_while(|word| *word != "--").any(|word| word == "--json")
+/// Whether the flag is on the command line, which may be invalid. A variable does not count.
+fn has_flag(line: &[std::ffi::OsString], flag: &str) -> bool {
+    let words = line.iter().take_while(|word| *word != "--");
+    words.filter_map(|word| word.to_str()?.split('=').next()).any(|name| name == flag)
 }

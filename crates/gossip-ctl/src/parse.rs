@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytesize::ByteSize;
+use encoding_rs::Encoding;
 use gossip_client::{Range, ShardSpec};
 
 /// The bytes of a key. This is a newtype, because clap treats a bare `Vec` as a list of arguments.
@@ -95,6 +96,19 @@ pub(super) fn hexadecimal(digits: &str) -> Result<Vec<u8>, String> {
 pub(super) fn limit(text: &str) -> Result<Limit, String> {
     let number = || text.parse().map_err(|_| "expected a number or `none`".to_string());
     Ok(Limit(if text == "none" { None } else { Some(number()?) }))
+}
+
+pub(super) fn separator(text: &str) -> Result<u8, String> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("expected one ASCII character other than a quote, or `tab`".into()),
+    }
+}
+
+pub(super) fn encoding(text: &str) -> Result<&'static Encoding, String> {
+    Encoding::for_label_no_replacement(text.as_bytes())
+        .ok_or_else(|| "expected a name such as utf-8, utf-16le, windows-1252, macintosh, shift_jis or gbk".into())
 }
 
 /// Formats a key so that [`key`] can parse it: text if that is unambiguous, otherwise hexadecimal digits.

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use gossip_client::{
-    Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, RunInfo, RunLoad, ShardInfo,
-    ShardProgress, Tenant,
+    Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, ShardInfo, ShardProgress, Tenant,
 };
 use serde_json::{Map, Value, json};
 
@@ -12,9 +11,11 @@ use super::parse::{readable_key, show_key, show_range};
 
 mod majority;
 mod members;
+mod runs;
 
 pub(super) use majority::leader;
 pub(super) use members::views;
+pub(super) use runs::{ItemCounts, change, progress, run, run_details, runs};
 
 /// A result in both formats.
 #[derive(Clone, Debug, PartialEq)]
@@ -135,85 +136,6 @@ fn status_json(endpoint: &str, status: &NodeStatus) -> Value {
         "build": status.build, "uptime_ms": status.uptime_ms, "store_bytes": status.store_bytes,
         "level": status.level, "levels": status.levels, "certificate_expires_s": status.certificate_expires_s,
     })
-}
-
-pub(super) fn run(run: &RunInfo) -> Report {
-    Report { json: run_json(run), text: fields(&run_fields(run)) }
-}
-
-/// The output of `run get`.
-pub(super) fn run_details(load: &RunLoad) -> Report {
-    let retention_ms = load.retention.map(|time| time.as_millis() as u64);
-    let mut all = run_fields(&load.run);
-    all.extend([
-        ("kind", if load.pool { "pool".into() } else { String::new() }),
-        ("size", load.bytes.map(bytes).unwrap_or_default()),
-        ("retention", retention_ms.map(time).unwrap_or_default()),
-    ]);
-    let mut json = run_json(&load.run);
-    add(&mut json, json!({ "pool": load.pool, "bytes": load.bytes, "retention_ms": retention_ms }));
-    Report { json, text: fields(&all) }
-}
-
-fn run_fields(run: &RunInfo) -> Vec<(&'static str, String)> {
-    let counts = run.counts;
-    vec![
-        ("run", run.run.clone()),
-        ("status", run.status.to_string()),
-        ("reason", printable(&run.reason)),
-        ("roots", run.roots.to_string()),
-        ("active", counts.active.to_string()),
-        ("parked", counts.parked.to_string()),
-        ("done", counts.done.to_string()),
-        ("split", counts.split.to_string()),
-        ("cancelled", counts.cancelled.to_string()),
-        ("metadata", readable_key(&run.metadata)),
-    ]
-}
-
-fn run_json(run: &RunInfo) -> Value {
-    let counts = run.counts;
-    json!({
-        "run": run.run, "status": run.status.name(), "reason": run.reason, "roots": run.roots,
-        "counts": {
-            "active": counts.active, "parked": counts.parked, "done": counts.done, "split": counts.split,
-            "cancelled": counts.cancelled,
-        },
-        "changed_at": run.changed_at, "metadata": show_key(&run.metadata),
-    })
-}
-
-pub(super) fn runs(read: &Read<Vec<RunInfo>>) -> Report {
-    let row = |run: &RunInfo| {
-        let counts = run.counts;
-        let numbers = [counts.active, counts.parked, counts.done, counts.split, counts.cancelled];
-        let names = [run.run.clone(), run.status.to_string()];
-        names.into_iter().chain(numbers.map(|n| n.to_string())).chain([printable(&run.reason)]).collect()
-    };
-    let rows: Vec<Vec<String>> = read.value.iter().map(row).collect();
-    let head = ["RUN", "STATUS", "ACTIVE", "PARKED", "DONE", "SPLIT", "CANCELLED", "REASON"];
-    let runs: Vec<_> = read.value.iter().map(run_json).collect();
-    Report { json: with_read(json!({ "runs": runs }), read), text: table(&head, &rows) }
-}
-
-/// Formats one update of `gossipctl watch`.
-pub(super) fn change(run: &RunInfo) -> Report {
-    Report { json: run_json(run), ..progress(run) }
-}
-
-/// Split shards do not count, because their children replace them.
-pub(super) fn progress(run: &RunInfo) -> Report {
-    let counts = run.counts;
-    let all = counts.active + counts.parked + counts.done + counts.cancelled;
-    let percent = (counts.done * 100).checked_div(all).unwrap_or(0);
-    let json = json!({
-        "run": run.run, "status": run.status.name(), "done": counts.done, "active": counts.active,
-        "parked": counts.parked, "cancelled": counts.cancelled, "shards": all, "percent": percent,
-    });
-    let rest = [(counts.active, "active"), (counts.parked, "parked"), (counts.cancelled, "cancelled")];
-    let rest = rest.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}"));
-    let done = format!("{} of {all} shards done ({percent} %)", counts.done);
-    Report { json, text: format!("{} {}: {done}{}", run.run, run.status, rest.collect::<String>()) }
 }
 
 /// `clock` is the current lease clock.

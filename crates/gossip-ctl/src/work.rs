@@ -6,6 +6,7 @@
 //! process dies. So no failure here can leave a command running after its lease.
 
 mod control;
+mod dry_run;
 mod environment;
 mod exec;
 mod job;
@@ -14,6 +15,7 @@ mod lock;
 mod messages;
 mod pool;
 mod process_tree;
+mod review;
 mod shard_command;
 mod shard_supervisor;
 mod shards;
@@ -32,19 +34,28 @@ use tokio::time::sleep;
 use crate::args::Work;
 use crate::failure::Failure;
 use crate::show;
+pub(super) use dry_run::dry_run;
 pub(super) use lock::lock;
 use shutdown::Shutdown;
 use worker::Worker;
 
 const POLL: Duration = Duration::from_millis(250);
 
-pub(super) async fn work(client: Client, json: bool, args: Work) -> Result<(), Failure> {
+const TIMEOUT_HINT: &str = "--timeout only limits the retries of a request. To stop a command that hangs, use --stall";
+
+pub(super) async fn work(client: Client, json: bool, has_timeout: bool, args: Work) -> Result<(), Failure> {
     let shutdown = Shutdown::new().map_err(supervisor::failed)?;
     let worker = Worker::new(client, json, args, shutdown);
+    if has_timeout && worker.args.stall.is_none() {
+        worker.log(&review::warning(TIMEOUT_HINT.into()));
+    }
     tokio::spawn(warn_of_ignored_input());
     let work = async {
         let Some(run) = worker.shutdown.unless_stopping(started_run(&worker)).await else { return Ok(()) };
         let load = run?;
+        for warning in review::review(&worker.client, &load, &worker.args).await? {
+            worker.log(&warning);
+        }
         if load.pool {
             return pool::work(&worker).await;
         }

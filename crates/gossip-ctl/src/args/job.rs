@@ -1,14 +1,23 @@
 //! The flags that create and manage a job.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, value_parser};
+use encoding_rs::Encoding;
+
+use crate::parse;
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 pub(super) const WORK_HELP: &str = "\
-In a job (`run create --lines`, `--ids`, `--dates` or `--uuids`), the command runs once per item or batch:
+In a job (`run create --lines`, `--csv`, `--jsonl`, `--ids`, `--dates` or `--uuids`), the command runs once per item or batch:
   {}            the item; with --batch, one argument per item
   {from} {to}   the batch's range of ids, dates or UUIDs, excluding {to}
+  {name} {2}    a column of --csv or a field of --jsonl, by name or number
+  {.} {/}       the item without its extension; without its directory
+  {//} {/.}     its directory; its name without either. On a column: {name.}
+  {#} {%}       the item's number; the number of the -j slot
+  {{}}          the text {}. Doubled braces escape any placeholder
 
   gossipctl work thumbs -j 8 -- convert {} {}.png
   gossipctl work users -j 8 --batch 5000 -- ./fill.py {from} {to}
@@ -45,10 +54,16 @@ pub struct JobInput {
     /// Start a job with one item per line of FILE, or of stdin for `-`. NUL separators work too
     #[arg(long, value_name = "FILE")]
     pub lines: Option<PathBuf>,
-    /// Start a job over these integers, excluding TO
+    /// Start a job with one item per row of a table. Its header names the columns
+    #[arg(long, value_name = "FILE")]
+    pub csv: Option<PathBuf>,
+    /// Start a job with one item per line, each a JSON value
+    #[arg(long, value_name = "FILE")]
+    pub jsonl: Option<PathBuf>,
+    /// Start a job over these integers, excluding TO. FROM..=TO includes it
     #[arg(long, value_name = "FROM..TO", allow_hyphen_values = true)]
     pub ids: Option<String>,
-    /// Start a job over these days (YYYY-MM-DD), excluding TO
+    /// Start a job over these days (YYYY-MM-DD), excluding TO. FROM..=TO includes it
     #[arg(long, value_name = "FROM..TO")]
     pub dates: Option<String>,
     /// Start a job over all UUIDs, cut into N equal ranges [default: 4096]
@@ -58,8 +73,42 @@ pub struct JobInput {
 
 impl JobInput {
     pub fn is_given(&self) -> bool {
-        self.lines.is_some() || self.ids.is_some() || self.dates.is_some() || self.uuids.is_some()
+        let JobInput { lines, csv, jsonl, ids, dates, uuids } = self;
+        lines.is_some() || csv.is_some() || jsonl.is_some() || ids.is_some() || dates.is_some() || uuids.is_some()
     }
+}
+
+/// How to read a table whose form cannot be detected.
+#[derive(Args, Debug, Default)]
+#[group(requires = "csv", conflicts_with_all = ["lines", "jsonl", "ids", "dates", "uuids", "pool"])]
+pub struct CsvOptions {
+    /// With --csv: the character between columns, or `tab` [default: detected]
+    #[arg(long, value_name = "CHARACTER", value_parser = parse::separator)]
+    pub separator: Option<u8>,
+    /// With --csv: the file's encoding, such as windows-1250 or shift_jis [default: detected]
+    #[arg(long, value_name = "NAME", value_parser = parse::encoding)]
+    pub encoding: Option<&'static Encoding>,
+    /// With --csv: the line with the column names. Every row below it is an item [default: detected]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    pub header_line: Option<u64>,
+    /// With --csv: every row is an item, and the columns have only numbers
+    #[arg(long, conflicts_with = "header_line")]
+    pub no_header: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct Preview {
+    /// Print the commands that are left to run, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct Wait {
+    pub run: String,
+    /// Exit with 7 if the run has not ended after this long [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = parse::duration)]
+    pub deadline: Option<Duration>,
 }
 
 /// Failed items or parked shards of a run.

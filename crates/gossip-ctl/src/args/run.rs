@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::JobInput;
+use super::{CsvOptions, JobInput};
 use crate::parse;
 
 #[derive(Args, Debug)]
@@ -17,8 +17,10 @@ pub struct Create {
     pub metadata: String,
     #[command(flatten)]
     pub input: JobInput,
+    #[command(flatten)]
+    pub csv_options: CsvOptions,
     /// Start a pool, whose items never finish and are spread over its workers. --lines gives its first items
-    #[arg(long, conflicts_with_all = ["ids", "dates", "uuids"])]
+    #[arg(long, conflicts_with_all = ["csv", "jsonl", "ids", "dates", "uuids"])]
     pub pool: bool,
     /// Delete the run this long after it has ended [default: keep it]
     #[arg(long, value_name = "TIME", value_parser = parse::at_least_a_second)]

@@ -1,6 +1,8 @@
 //! Stores a list in the cluster. Each root shard's metadata is a block: its items, NUL-terminated and compressed with zlib.
 //!
 //! A block starts with the position of its first item, because a shard that was split off does not store its root's range.
+//! If the items have columns, each block has two entries before them: an empty one, which is never an item, and the
+//! [`Layout`] as JSON.
 
 use std::io::{Read, Write};
 use std::ops::Range;
@@ -8,6 +10,8 @@ use std::ops::Range;
 use flate2::Compression;
 use flate2::read::ZlibDecoder;
 use flate2::write::ZlibEncoder;
+
+use super::layout::Layout;
 
 /// The service's limits for a shard's metadata and for the roots of a run.
 const MAX_BLOCK_BYTES: usize = 16 * 1024;
@@ -23,7 +27,11 @@ pub(super) struct Packed {
 }
 
 /// Cuts NUL-terminated items into blocks.
-pub(super) fn pack(mut items: &[u8]) -> Result<Vec<Packed>, String> {
+pub(super) fn pack(mut items: &[u8], layout: Option<&Layout>) -> Result<Vec<Packed>, String> {
+    let prefix = layout.map(|layout| [b"\0", &layout.encode()[..], b"\0"].concat()).unwrap_or_default();
+    if prefix.len() > MAX_BLOCK_BYTES {
+        return Err(format!("the column names exceed the limit of {} KiB; remove columns", MAX_BLOCK_BYTES >> 10));
+    }
     let mut blocks: Vec<Packed> = Vec::new();
     let mut target = 4 * MAX_BLOCK_BYTES;
     while !items.is_empty() {
@@ -33,13 +41,16 @@ pub(super) fn pack(mut items: &[u8]) -> Result<Vec<Packed>, String> {
         }
         let first = blocks.last().map_or(0, |block| block.positions.end);
         let (chunk, rest) = items.split_at(whole_items(items, target));
-        let bytes = compress(first, chunk);
+        let bytes = compress(first, &[&prefix, chunk].concat());
         // Aim slightly below the limit, so that the next chunk rarely needs a second try.
-        target = (chunk.len() * (MAX_BLOCK_BYTES * 15 / 16) / bytes.len()).min(MAX_UNCOMPRESSED);
+        target = (chunk.len() * (MAX_BLOCK_BYTES * 15 / 16) / bytes.len()).min(MAX_UNCOMPRESSED - prefix.len());
+        let count = chunk.iter().filter(|byte| **byte == 0).count() as u64;
         if bytes.len() <= MAX_BLOCK_BYTES {
-            let count = chunk.iter().filter(|byte| **byte == 0).count() as u64;
             blocks.push(Packed { positions: first..first + count, bytes });
             items = rest;
+        } else if count == 1 {
+            let limit = MAX_BLOCK_BYTES >> 10;
+            return Err(format!("item {} and the column names together exceed the limit of {limit} KiB", first + 1));
         }
     }
     Ok(blocks)
@@ -61,6 +72,7 @@ fn compress(first: u64, chunk: &[u8]) -> Vec<u8> {
 pub(crate) struct Block {
     first: u64,
     items: Vec<Vec<u8>>,
+    layout: Option<Layout>,
 }
 
 impl Block {
@@ -70,9 +82,21 @@ impl Block {
         let first = u64::from_be_bytes(*first);
         let mut bytes = Vec::new();
         ZlibDecoder::new(compressed).take(MAX_UNCOMPRESSED as u64 + 1).read_to_end(&mut bytes).ok()?;
-        let items: Vec<_> = bytes.strip_suffix(b"\0")?.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
+        let mut entries = bytes.strip_suffix(b"\0")?.split(|byte| *byte == 0);
+        let layout = if bytes.starts_with(b"\0") { Some(Layout::decode(entries.nth(1)?)?) } else { None };
+        let items: Vec<_> = entries.map(<[u8]>::to_vec).collect();
         let is_complete = first <= positions.start && positions.end.saturating_sub(first) <= items.len() as u64;
-        is_complete.then_some(Block { first, items })
+        is_complete.then_some(Block { first, items, layout })
+    }
+
+    /// The position after its last item.
+    pub(super) fn end(&self) -> u64 {
+        self.first + self.items.len() as u64
+    }
+
+    /// `None` for plain lines.
+    pub(crate) fn layout(&self) -> Option<&Layout> {
+        self.layout.as_ref()
     }
 
     pub(crate) fn item(&self, position: u64) -> &[u8] {
@@ -95,13 +119,28 @@ mod tests {
         };
         let items: Vec<Vec<u8>> = (0..2_500).map(&mut item).collect();
         let mut next = 0;
-        for packed in pack(&[items.join(&0), vec![0]].concat()).unwrap() {
+        for packed in pack(&[items.join(&0), vec![0]].concat(), None).unwrap() {
             assert!(packed.positions.start == next && packed.bytes.len() <= MAX_BLOCK_BYTES);
             let block = Block::unpack(&packed.bytes, &packed.positions).unwrap();
             next = packed.positions.end;
             assert!(packed.positions.into_iter().all(|at| block.item(at) == items[at as usize]));
         }
         assert_eq!(next, 2_500);
+    }
+
+    #[test]
+    fn every_block_of_a_table_has_the_layout() {
+        let mut random = fastrand::Rng::with_seed(3);
+        let name = std::iter::repeat_with(|| random.alphanumeric()).take(4_000).collect();
+        let layout = Layout::Csv { columns: vec![name], has_header: true };
+        let blocks = pack(&b"row\0".repeat(200_000), Some(&layout)).unwrap();
+        assert!(blocks.len() > 1);
+        for packed in blocks {
+            let block = Block::unpack(&packed.bytes, &packed.positions).unwrap();
+            assert_eq!((block.layout(), block.item(packed.positions.start)), (Some(&layout), &b"row"[..]));
+        }
+        let large: Vec<u8> = (0..MAX_ITEM_BYTES).map(|_| random.u8(1..)).chain([0]).collect();
+        assert!(pack(&large, Some(&layout)).unwrap_err().contains("item 1 and the column names"));
     }
 
     #[test]

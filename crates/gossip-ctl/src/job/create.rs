@@ -9,58 +9,103 @@ use gossip_common::job::{FORMAT, Job, Kind};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use super::layout::Layout;
+use super::list::{self, List};
 use super::sequence::Sequence;
-use super::{blocks, list};
-use crate::args::JobInput;
+use super::{blocks, jsonl, table};
+use crate::args::{CsvOptions, JobInput};
 use crate::failure::Failure;
 use crate::show::{self, Report};
 
 /// Limits a request to 1 MiB.
 const SHARDS_PER_REQUEST: usize = 64;
 
-pub(crate) async fn create(client: &Client, run: &str, input: &JobInput, metadata: String) -> Result<Report, Failure> {
-    let (job, roots) = plan(input, metadata).map_err(Failure::Usage)?;
-    let info = store(client, run, &job, &roots).await?;
+pub(crate) async fn create(
+    client: &Client,
+    run: &str,
+    input: &JobInput,
+    options: &CsvOptions,
+    metadata: String,
+) -> Result<Report, Failure> {
+    let list = read_list(input, options).map_err(Failure::Usage)?;
+    let plan = match &list {
+        Some((kind, list)) => plan_list(*kind, list, metadata),
+        None => plan_range(input, metadata),
+    };
+    let (job, roots) = plan.map_err(Failure::Usage)?;
+    let (layout, notes) = list.map(|(_, list)| (list.layout, list.notes)).unwrap_or_default();
+    let info = open(client, run, &job).await?;
+    let info = fill(client, info, &job, &roots).await.map_err(|failure| with_remedy(failure, run))?;
+
     let mut json = show::run(&info).json;
     show::add(&mut json, json!({ "items": job.items }));
-    Ok(Report { text: format!("{run}: {}, {}", count(job.items, "item"), info.status), json })
+    let mut lines = vec![format!("{run}: {}, {}", count(job.items, "item"), info.status)];
+    if let Some(layout) = layout {
+        show::add(&mut json, json!({ "columns": layout.names(), "notes": notes }));
+        lines.extend((!layout.names().is_empty()).then(|| format!("columns: {}", layout.placeholders())));
+        lines.extend(notes.iter().map(|note| format!("note: {}", show::printable(note))));
+    }
+    Ok(Report { text: lines.join("\n"), json })
 }
 
-fn plan(input: &JobInput, metadata: String) -> Result<(Job, Vec<ShardSpec>), String> {
-    let job = |kind, items, input| Job { gossip_job: FORMAT, kind, items, input, metadata };
+/// Returns `None` for a range.
+fn read_list(input: &JobInput, options: &CsvOptions) -> Result<Option<(Kind, List)>, String> {
+    Ok(match (&input.lines, &input.csv, &input.jsonl) {
+        (Some(path), ..) => Some((Kind::Lines, List { items: list::read(path)?, ..List::default() })),
+        (_, Some(path), _) => Some((Kind::Csv, list::read_with(path, |bytes| table::parse(bytes, options))?)),
+        (.., Some(path)) => Some((Kind::Jsonl, list::read_with(path, jsonl::parse)?)),
+        _ => None,
+    })
+}
+
+fn plan_list(kind: Kind, list: &List, metadata: String) -> Result<(Job, Vec<ShardSpec>), String> {
+    let blocks = blocks::pack(&list.items, list.layout.as_ref())?;
+    let items = blocks.last().map_or(0, |block| block.positions.end);
+    let layout = list.layout.as_ref().map(Layout::encode).unwrap_or_default();
+    let input = format!("{:x}", Sha256::new().chain_update(layout).chain_update(&list.items).finalize());
+    let job = Job { gossip_job: FORMAT, kind, items, input, metadata };
+    let roots = blocks.into_iter().map(|block| root(&job, block.positions, block.bytes)).collect();
+    Ok((job, roots))
+}
+
+fn plan_range(input: &JobInput, metadata: String) -> Result<(Job, Vec<ShardSpec>), String> {
     let range =
         |(sequence, items): (Sequence, u64)| (items, format!("{}..{}", sequence.value(0), sequence.value(items)));
-    if let Some(path) = &input.lines {
-        let items = list::read(path)?;
-        let blocks = blocks::pack(&items)?;
-        let total = blocks.last().map_or(0, |block| block.positions.end);
-        let job = job(Kind::Lines, total, format!("{:x}", Sha256::digest(&items)));
-        let roots = blocks.into_iter().map(|block| root(&job, block.positions, block.bytes)).collect();
-        return Ok((job, roots));
-    }
     let (kind, (items, input)) = match (&input.ids, &input.dates) {
         (Some(ids), _) => (Kind::Ids, range(Sequence::ids(ids)?)),
         (_, Some(dates)) => (Kind::Dates, range(Sequence::dates(dates)?)),
         _ => (Kind::Uuids, (input.uuids.unwrap_or(1), String::new())),
     };
-    let job = job(kind, items, input);
+    let job = Job { gossip_job: FORMAT, kind, items, input, metadata };
     // Start with one root shard. Workers split it as needed, at batch boundaries.
     let roots = vec![root(&job, 0..items, Vec::new())];
     Ok((job, roots))
 }
 
-fn root(job: &Job, positions: std::ops::Range<u64>, metadata: Vec<u8>) -> ShardSpec {
-    let start = job.key(positions.start);
-    let name = format!("s{}", String::from_utf8_lossy(&start));
-    ShardSpec { metadata, ..ShardSpec::new(name, start, job.key(positions.end)) }
+pub(super) fn root(job: &Job, positions: std::ops::Range<u64>, metadata: Vec<u8>) -> ShardSpec {
+    let name = super::root_name(job, positions.start);
+    ShardSpec { metadata, ..ShardSpec::new(name, job.key(positions.start), job.key(positions.end)) }
 }
 
-async fn store(client: &Client, run: &str, job: &Job, roots: &[ShardSpec]) -> Result<RunInfo, Failure> {
-    let current = async || client.get_run(run, Consistency::Linearizable).await.map(|read| read.value);
-    let mut info = match client.create_run(client.op_id(), run, job.encode()).await {
-        Err(error) if error.kind() == Reason::RunExists => current().await?,
+/// Creates the run, or returns it if it exists with the same items.
+pub(super) async fn open(client: &Client, run: &str, job: &Job) -> Result<RunInfo, Failure> {
+    let info = match client.create_run(client.op_id(), run, job.encode()).await {
+        Err(error) if error.kind() == Reason::RunExists => client.get_run(run, Consistency::Linearizable).await?.value,
         created => created?,
     };
+    check_existing(&info, job)?;
+    Ok(info)
+}
+
+/// Registers the shards that the run lacks, and starts it.
+pub(super) async fn fill(
+    client: &Client,
+    mut info: RunInfo,
+    job: &Job,
+    roots: &[ShardSpec],
+) -> Result<RunInfo, Failure> {
+    let run = &info.run.clone();
+    let current = async || client.get_run(run, Consistency::Linearizable).await.map(|read| read.value);
     loop {
         check_existing(&info, job)?;
         if info.status != RunStatus::Open {
@@ -72,7 +117,7 @@ async fn store(client: &Client, run: &str, job: &Job, roots: &[ShardSpec]) -> Re
             Err(error) => match current().await {
                 // Another `run create` made progress, or our own request took effect despite the error.
                 Ok(now) if now.roots != info.roots || now.status != info.status => now,
-                _ => return Err(with_remedy(error, run)),
+                _ => return Err(error),
             },
         };
     }
@@ -111,7 +156,7 @@ fn check_existing(info: &RunInfo, job: &Job) -> Result<(), Failure> {
         ));
     }
     if matches!(info.status, RunStatus::Failed | RunStatus::Cancelled) {
-        return exists(format!("{run} has ended as {}; delete it to start again", info.status));
+        return exists(format!("{run} has ended as {}; use `run reset`, or delete it to start again", info.status));
     }
     Ok(())
 }

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use gossip_common::format;
 
+use super::layout::Layout;
+
 const MAX_ITEMS: u64 = 10_000_000;
 const MAX_BYTES: u64 = 512 << 20;
 
@@ -21,8 +23,43 @@ const COMPRESSED: [&[u8]; 6] =
 /// A file that starts with this many different control characters is not a list.
 const MAX_CONTROL_CHARACTERS: usize = 8;
 
-/// Reads the file, or stdin for `-`. Returns the items, each followed by a NUL.
+/// A list to store.
+#[derive(Debug, Default)]
+pub(super) struct List {
+    /// The items, each followed by a NUL.
+    pub(super) items: Vec<u8>,
+    pub(super) count: u64,
+    /// `None` for plain lines.
+    pub(super) layout: Option<Layout>,
+    /// Tells the user what was assumed or left out.
+    pub(super) notes: Vec<String>,
+}
+
+impl List {
+    /// `item` is not empty, and has no NUL.
+    pub(super) fn push(&mut self, item: &[u8], line: u64) -> Result<(), String> {
+        if item.len() > MAX_ITEM_BYTES {
+            let limit = format::number(MAX_ITEM_BYTES as u64);
+            return Err(format!("line {line} is longer than the limit of {limit} bytes"));
+        }
+        self.count += 1;
+        if self.count > MAX_ITEMS {
+            let limit = format::number(MAX_ITEMS);
+            return Err(format!("the list exceeds the limit of {limit} items; split it into several jobs"));
+        }
+        self.items.extend_from_slice(item);
+        self.items.push(0);
+        Ok(())
+    }
+}
+
+/// Reads the lines of the file, or of stdin for `-`. Returns the items, each followed by a NUL.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
+    read_with(path, parse)
+}
+
+/// Reads the file, or stdin for `-`, and adds its name to any error.
+pub(super) fn read_with<T>(path: &Path, parse: impl FnOnce(Vec<u8>) -> Result<T, String>) -> Result<T, String> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "stdin".into() } else { path.display().to_string() };
     let mut bytes = Vec::new();
@@ -43,36 +80,24 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
         return Err("the file is binary; save the items as text, one per line".into());
     }
     let separator = separator(&bytes)?;
-    let mut items = Vec::with_capacity(bytes.len() + 1);
-    let mut count = 0;
-    for (index, line) in bytes.split(|byte| *byte == separator).enumerate() {
-        let Some(item) = item(line, separator) else { continue };
-        if item.len() > MAX_ITEM_BYTES {
-            let limit = format::number(MAX_ITEM_BYTES as u64);
-            return Err(format!("line {} is longer than the limit of {limit} bytes", index + 1));
+    let mut list = List::default();
+    for (number, line) in (1..).zip(bytes.split(|byte| *byte == separator)) {
+        if let Some(item) = item(line, separator) {
+            list.push(item, number)?;
         }
-        count += 1;
-        if count > MAX_ITEMS {
-            return Err(format!(
-                "the list exceeds the limit of {} items; split it into several jobs",
-                format::number(MAX_ITEMS)
-            ));
-        }
-        items.extend_from_slice(item);
-        items.push(0);
     }
     // An empty list usually means that the command before the pipe failed.
-    if items.is_empty() { Err("the list is empty".into()) } else { Ok(items) }
+    if list.count == 0 { Err("the list is empty".into()) } else { Ok(list.items) }
 }
 
-fn is_packed(bytes: &[u8]) -> bool {
+pub(super) fn is_packed(bytes: &[u8]) -> bool {
     let has_at = |offset: usize, magic: &[u8]| bytes.get(offset..).is_some_and(|rest| rest.starts_with(magic));
     let is_bzip2 = has_at(0, b"BZh") && (has_at(4, b"1AY&SY") || has_at(4, b"\x17rE8P\x90"));
     let is_tar = has_at(256, b"\0ustar");
     is_bzip2 || is_tar || COMPRESSED.iter().any(|magic| has_at(0, magic))
 }
 
-fn is_binary(bytes: &[u8]) -> bool {
+pub(super) fn is_binary(bytes: &[u8]) -> bool {
     let start = &bytes[..bytes.len().min(4_096)];
     let control = (1..0x20_u8).filter(|byte| !b"\t\n\r\x1b".contains(byte) && start.contains(byte));
     // Tables and databases pad their fields with NULs.
@@ -112,7 +137,7 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
     Ok(0)
 }
 
-fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+pub(super) fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     let unit = match bytes[..] {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,

@@ -19,9 +19,10 @@ pub(crate) enum Sequence {
 }
 
 impl Sequence {
-    /// Parses `FROM..TO`. Also returns the number of items.
+    /// Parses `FROM..TO` or `FROM..=TO`. Also returns the number of items.
     pub(crate) fn ids(text: &str) -> Result<(Sequence, u64), String> {
-        let (from, to) = bounds(text, "1..1001", |bound| bound.parse::<i128>().ok())?;
+        let (from, to) =
+            bounds(text, "1..1001 or 1..=1000", |bound| bound.parse::<i128>().ok(), |id| id.checked_add(1))?;
         let items = to.checked_sub(from).and_then(|items| u64::try_from(items).ok());
         let items = items.ok_or_else(|| format!("{text} has more than {} ids", u64::MAX))?;
         let digits = text.split("..").next().unwrap_or_default().trim();
@@ -29,16 +30,16 @@ impl Sequence {
         Ok((Sequence::Ids { first: from, width }, items))
     }
 
-    /// Parses `FROM..TO`. Also returns the number of items.
+    /// Parses `FROM..TO` or `FROM..=TO`. Also returns the number of items.
     pub(crate) fn dates(text: &str) -> Result<(Sequence, u64), String> {
-        let (from, to) = bounds(text, "2024-01-01..2025-01-01", date)?;
+        let (from, to) = bounds(text, "2024-01-01..2025-01-01 or 2024-01-01..=2024-12-31", date, Date::next_day)?;
         Ok((Sequence::Dates { first: from }, (to - from).whole_days().unsigned_abs()))
     }
 
     /// Returns `None` for a list.
     pub(crate) fn of(job: &Job) -> Result<Option<Sequence>, String> {
         let (sequence, items) = match job.kind {
-            Kind::Lines => return Ok(None),
+            Kind::Lines | Kind::Csv | Kind::Jsonl => return Ok(None),
             Kind::Ids => Sequence::ids(&job.input)?,
             Kind::Dates => Sequence::dates(&job.input)?,
             Kind::Uuids => (Sequence::Uuids { ranges: job.items.max(1) }, job.items),
@@ -58,14 +59,21 @@ impl Sequence {
     }
 }
 
-fn bounds<T: Ord>(text: &str, example: &str, parse: impl Fn(&str) -> Option<T>) -> Result<(T, T), String> {
-    let bounds = text.split_once("..").and_then(|(from, to)| parse(from.trim()).zip(parse(to.trim())));
-    let (from, to) = bounds.ok_or_else(|| format!("{text:?} is not a valid FROM..TO, such as {example}"))?;
-    if from < to {
-        Ok((from, to))
-    } else {
-        Err(format!("{text} is empty: TO is excluded, and must be greater than FROM"))
-    }
+/// Returns the first value, and the one after the last.
+fn bounds<T: Ord>(
+    text: &str,
+    example: &str,
+    parse: impl Fn(&str) -> Option<T>,
+    next: impl Fn(T) -> Option<T>,
+) -> Result<(T, T), String> {
+    let invalid = || format!("{text:?} is not a valid FROM..TO, such as {example}");
+    let (from, to) = text.split_once("..").ok_or_else(invalid)?;
+    let (to, rule) = match to.strip_prefix('=') {
+        Some(last) => (parse(last.trim()).and_then(next), "TO must not be less than FROM"),
+        None => (parse(to.trim()), "TO is excluded, and must be greater than FROM. FROM..=TO includes it"),
+    };
+    let (from, to) = parse(from.trim()).zip(to).ok_or_else(invalid)?;
+    if from < to { Ok((from, to)) } else { Err(format!("{text} is empty: {rule}")) }
 }
 
 fn date(text: &str) -> Option<Date> {
@@ -90,10 +98,13 @@ mod tests {
     #[test]
     fn ids_are_numbers() {
         assert_eq!(ends(Sequence::ids("50000..100000").unwrap()), "50000: 50000 99999 100000");
+        assert_eq!(ends(Sequence::ids("01..=99").unwrap()), "99: 01 99 100");
         assert_eq!(ends(Sequence::ids("-2..1").unwrap()), "3: -2 0 1");
         assert_eq!(ends(Sequence::ids("008..100").unwrap()), "92: 008 099 100");
         assert_eq!(Sequence::ids("0..18446744073709551615").unwrap().1, u64::MAX);
-        for text in ["5..5", "9..1", "1..", "1-5", "1..=5", "1...5", "1,000..2,000", "-1..18446744073709551615"] {
+        for text in
+            ["5..5", "9..1", "1..", "1-5", "5..=4", "1..==5", "1...5", "1,000..2,000", "-1..18446744073709551615"]
+        {
             assert!(Sequence::ids(text).unwrap_err().contains(text), "{text}");
         }
     }

@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use gossip_client::{Client, Consistency, RunStatus};
-use tokio::time::sleep;
+use gossip_client::{Client, Consistency, LOCKS, RunStatus};
+use tokio::time::{sleep, timeout};
 
 use super::progress::Progress;
+use crate::args::Wait;
 use crate::failure::Failure;
+use crate::show::Report;
 
 const POLL: Duration = Duration::from_millis(250);
 
@@ -21,8 +23,49 @@ const MAX_OUTAGE: Duration = Duration::from_secs(10 * 60);
 /// The rate is measured over this many changes.
 const SAMPLES: usize = 100;
 
-pub(crate) async fn wait(client: &Client, run: &str, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
-    let mut printer = Printer { out, is_live: !json && io::stdout().is_terminal(), last: None };
+/// How long the last read at the deadline may take.
+const LAST_READ: Duration = Duration::from_secs(2);
+
+const TIMEOUT_HINT: &str = "--timeout only limits the retries of a request. To limit the wait, use --deadline";
+
+pub(crate) async fn wait(
+    client: &Client,
+    Wait { run, deadline }: &Wait,
+    json: bool,
+    has_timeout: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    if run == LOCKS {
+        let message = format!("{LOCKS} holds the locks, and never ends. To wait for a lock, use `gossipctl lock`");
+        return Err(Failure::rejected("WRONG_RUN_KIND", message));
+    }
+    let warning = (has_timeout && deadline.is_none()).then_some(TIMEOUT_HINT);
+    // With --json, stderr is reserved for the error object.
+    if let Some(warning) = warning.filter(|_| !json) {
+        let _ = writeln!(io::stderr(), "gossipctl: {warning}");
+    }
+    let mut printer = Printer { out, json, warning, is_live: !json && io::stdout().is_terminal(), last: None };
+    let Some(deadline) = *deadline else { return follow(client, run, &mut printer).await };
+    if let Ok(outcome) = timeout(deadline, follow(client, run, &mut printer)).await {
+        return outcome;
+    }
+    // The run may have ended since the last poll.
+    let time = humantime::format_duration(deadline);
+    let message = match timeout(LAST_READ, read_with_retries(client, run)).await {
+        Ok(progress) => {
+            let progress = progress?;
+            let _ = printer.print(progress.report(None), true);
+            if let Some(outcome) = progress.outcome() {
+                return outcome;
+            }
+            format!("{run} has not ended within {time}; its workers continue")
+        }
+        Err(_) => format!("{run} was not seen to end within {time}, and the cluster does not respond"),
+    };
+    Err(Failure::StillRunning(message))
+}
+
+async fn follow(client: &Client, run: &str, printer: &mut Printer<'_>) -> Result<(), Failure> {
     let mut rate = Rate::default();
     // A wrong address is reported immediately. Later outages are retried.
     let mut progress = Progress::read(client, run, Consistency::Linearizable).await?;
@@ -31,7 +74,7 @@ pub(crate) async fn wait(client: &Client, run: &str, json: bool, out: &mut dyn W
         let rate = rate.update(Instant::now(), progress.done);
         let report = progress.report(rate.filter(|_| outcome.is_none()));
         // The exit code must not depend on whether anyone reads the progress.
-        let _ = printer.print(if json { report.json.to_string() } else { report.text }, outcome.is_some());
+        let _ = printer.print(report, outcome.is_some());
         if let Some(outcome) = outcome {
             if outcome.is_ok() && progress.load.run.status == RunStatus::Active {
                 // Complete the run, in case the last worker died first. Ignore errors: a read-only caller is not
@@ -63,13 +106,20 @@ pub(crate) async fn read_with_retries(client: &Client, run: &str) -> Result<Prog
 
 struct Printer<'a> {
     out: &'a mut dyn Write,
+    json: bool,
+    /// Added to each JSON object.
+    warning: Option<&'static str>,
     /// On a terminal, each line replaces the previous one.
     is_live: bool,
     last: Option<(Instant, String)>,
 }
 
 impl Printer<'_> {
-    fn print(&mut self, line: String, is_final: bool) -> io::Result<()> {
+    fn print(&mut self, mut report: Report, is_final: bool) -> io::Result<()> {
+        if let Some(warning) = self.warning {
+            report.json["warning"] = warning.into();
+        }
+        let line = if self.json { report.json.to_string() } else { report.text };
         let is_due = self.last.as_ref().is_none_or(|(at, last)| *last != line && at.elapsed() >= LOG_INTERVAL);
         if self.is_live {
             write!(self.out, "\r\x1b[K{line}{}", if is_final { "\n" } else { "" })?;

@@ -1,4 +1,4 @@
-use gossip_client::{LeaseRecord, RunStatus, ShardStatus};
+use gossip_client::{LeaseRecord, RunInfo, RunStatus, ShardStatus};
 
 use super::*;
 

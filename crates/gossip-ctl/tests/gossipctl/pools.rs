@@ -113,3 +113,14 @@ fn an_item_stays_text_in_a_script() {
     assert_eq!(fixture.file("seen"), format!("{item}\n"));
     assert!(!fixture.folder.path().join("pwned").exists());
 }
+
+#[test]
+fn watch_and_a_dry_run_speak_of_items() {
+    let fixture = pool("a\nb c\n");
+    let (out, _) = expect_exit(0, fixture.command("work r --dry-run -- follow").output());
+    let mut lines: Vec<_> = out.lines().collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["follow 'b c'", "follow a"]);
+    fixture.node.json("run cancel r");
+    assert_eq!(expect_exit(0, fixture.command("watch r").output()).0, "r cancelled: a pool of 2 items\n");
+}

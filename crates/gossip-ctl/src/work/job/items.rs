@@ -12,7 +12,8 @@ use crate::job::sequence::Sequence;
 const MAX_NAME: usize = 4_096;
 
 #[derive(Debug)]
-pub(super) enum Items {
+pub(in crate::work) enum Items {
+    /// Part of a stored list, with or without columns.
     Lines(Block),
     Sequence(Sequence),
 }
@@ -26,12 +27,23 @@ impl Items {
     }
 
     /// An item's columns by name, or its JSON value. `None` for a plain item.
-    pub(super) fn fields(&self, _position: u64) -> Option<serde_json::Value> {
-        None
+    pub(in crate::work) fn fields(&self, position: u64) -> Option<serde_json::Value> {
+        let Items::Lines(block) = self else { return None };
+        block.layout()?.fields(block.item(position))
+    }
+
+    /// The value of an item's column, given by name or number.
+    pub(super) fn column(&self, position: u64, name: &str) -> Result<OsString, String> {
+        match self {
+            Items::Lines(block) => block.layout().map(|layout| layout.column(block.item(position), name)),
+            Items::Sequence(_) => None,
+        }
+        .unwrap_or_else(|| Err("the item has no columns".into()))
+        .map(OsString::from)
     }
 
     /// The display name of these items, for messages and `run failed`.
-    pub(super) fn name(&self, positions: &Range<u64>) -> String {
+    pub(in crate::work) fn name(&self, positions: &Range<u64>) -> String {
         let text = |position| self.value(position).to_string_lossy().chars().take(MAX_NAME).collect::<String>();
         match (self, positions.end - positions.start) {
             (Items::Lines(_) | Items::Sequence(Sequence::Ids { .. } | Sequence::Dates { .. }), 1) => {

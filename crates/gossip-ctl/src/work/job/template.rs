@@ -1,4 +1,7 @@
-//! Fills the placeholders `{}`, `{from}` and `{to}` in the command of a job or a pool.
+//! Fills the placeholders in the command of a job or a pool.
+
+pub(in crate::work) mod mistakes;
+mod syntax;
 
 use std::ffi::OsString;
 use std::ops::Range;
@@ -6,34 +9,28 @@ use std::os::unix::ffi::OsStringExt;
 
 use gossip_common::job::Kind;
 
-use super::items::Items;
+pub(in crate::work) use super::items::Items;
 use super::shell::placeholders::{self, Context};
 use super::shell::{self, Shell};
 use crate::work::environment::Variables;
 use crate::work::messages::Invocation;
+use syntax::{Token, Value};
 
 /// More items than this do not fit into a command line.
 const MAX_ARGUMENTS: u64 = 100_000;
 
+/// The variable that has the value of `{%}`.
+pub(in crate::work) const SLOT: &str = "GOSSIP_SLOT";
+
 const UNSAFE_ITEM: &str =
     "the item has special characters, and the script would parse this {} as code; use \"$GOSSIP_ITEM\" or \"$1\" there";
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Token {
-    Text(Vec<u8>),
-    Item,
-    From,
-    To,
-}
-
-const PLACEHOLDERS: [(&[u8], Token); 3] = [(b"{}", Token::Item), (b"{from}", Token::From), (b"{to}", Token::To)];
 
 #[derive(Debug)]
 pub(in crate::work) struct Template {
     words: Vec<Vec<Token>>,
     /// The index of the argument that a shell will run as a script.
     script: Option<usize>,
-    /// The context of each `{}` in that word.
+    /// The context of each [`Token::Value`] in that word.
     contexts: Vec<Context>,
     kind: Kind,
     batch: u64,
@@ -42,33 +39,33 @@ pub(in crate::work) struct Template {
 impl Template {
     /// Rejects a command that would silently leave out items.
     pub(in crate::work) fn new(command: &[OsString], kind: Kind, batch: u64) -> Result<Template, String> {
-        if let Some(placeholder) = unsupported_placeholder(command) {
-            return Err(format!(
-                "{placeholder} is not supported; the placeholders are {{}}, {{from}} and {{to}}. \
-                 Derive other names in a shell: sh -c 'convert \"$1\" \"${{1%.*}}.png\"' sh {{}}"
-            ));
-        }
-        let words: Vec<_> = command.iter().map(|word| tokens(word.as_encoded_bytes())).collect();
+        let words: Vec<_> = command.iter().map(|word| syntax::tokens(word.as_encoded_bytes(), kind)).collect();
         let shell = Shell::find(command).filter(|shell| shell.is_inline);
         let contexts = match shell {
-            Some(Shell { operand, is_posix: true, .. }) => placeholders::contexts(command[operand].as_encoded_bytes()),
+            Some(Shell { operand, is_posix: true, .. }) => placeholders::contexts(&outline(&words[operand])),
             _ => Vec::new(),
         };
         let mut template = Template { words, script: shell.map(|shell| shell.operand), contexts, kind, batch };
         let ignores_items = |script: String| shell::reads_only_some_arguments(&script, shell.is_some());
-        let is_range = kind == Kind::Uuids || (kind != Kind::Lines && batch > 1);
-        if !is_range && PLACEHOLDERS.iter().all(|(_, token)| !template.has(token)) {
-            template.words.push(vec![Token::Item]);
-        }
-        let has_item = template.has(&Token::Item);
+        let is_range = kind == Kind::Uuids || (!kind.is_list() && batch > 1);
         let has_range = template.has(&Token::From) && template.has(&Token::To);
         let has_bound = template.has(&Token::From) || template.has(&Token::To);
-        let is_embedded = template.words.iter().any(|word| word.len() > 1 && word.contains(&Token::Item));
+        if !is_range && !has_bound && template.values().next().is_none() {
+            template.words.push(vec![Token::Value(Value::ITEM)]);
+        }
+        let first = template.values().next();
+        let has_item = first.is_some();
+        let is_embedded = template.words.iter().any(|word| word.len() > 1 && has_value(word));
         let problem = match kind {
             Kind::Lines if has_bound => "{from} and {to} need --ids, --dates or --uuids; use {} for a list",
             Kind::Uuids if has_item || !has_range => "a job over UUIDs needs {from} and {to}, and has no {}",
             _ if is_range && !has_item && !has_range => "with --batch, the command needs {from} and {to}, or {}",
-            _ if batch > 1 && is_embedded => "with --batch, {} becomes several arguments, so it must stand alone",
+            _ if batch > 1 && is_embedded => {
+                "with --batch, {} or a column becomes several arguments, so it must stand alone"
+            }
+            _ if batch > 1 && template.values().any(|value| Some(value) != first) => {
+                "with --batch, a placeholder becomes one argument per item, so the command cannot have different ones"
+            }
             _ if batch > MAX_ARGUMENTS && has_item => "with {}, --batch can be at most 100000",
             _ if batch > 1 && has_item && shell::script_text(command).is_some_and(ignores_items) => {
                 "the script would ignore most items of a batch. Loop over \"$@\", or leave out --batch"
@@ -85,16 +82,24 @@ impl Template {
         self.words.iter().any(|word| word.contains(token))
     }
 
+    fn values(&self) -> impl Iterator<Item = &Value> {
+        self.words.iter().flatten().filter_map(Token::value)
+    }
+
     /// Whether a script reads its arguments, but the item would be its `$0`.
     fn drops_first_item(&self, command: &[OsString]) -> bool {
         let Some(index) = self.script else { return false };
         let script = command[index].to_string_lossy().replace("${", "$");
         let is_used = |variable: &str| script.contains(variable);
-        let is_last = self.words.get(index + 1..).is_some_and(|rest| rest == [[Token::Item]]);
+        let is_first = match &self.words[index + 1..] {
+            [word, rest @ ..] => matches!(&word[..], [Token::Value(value)] if rest.is_empty() || *value != Value::ITEM),
+            [] => false,
+        };
         // `$1` may also belong to a function or to awk, in a script that gets its item in another way.
         let reads_arguments = ["$1", "$@", "$*"].into_iter().any(is_used) || shell::loops_over_arguments(&script);
-        let reads_item = is_used("$0") || (self.batch == 1 && (is_used("{}") || is_used("$GOSSIP_ITEM")));
-        is_last && reads_arguments && !reads_item
+        let reads_item =
+            is_used("$0") || (self.batch == 1 && (has_value(&self.words[index]) || is_used("$GOSSIP_ITEM")));
+        is_first && reads_arguments && !reads_item
     }
 
     /// Whether the program name contains a placeholder, so that it depends on the item.
@@ -102,46 +107,68 @@ impl Template {
         self.words.iter().take(1).flatten().any(|token| !matches!(token, Token::Text(_)))
     }
 
-    /// Fails if a shell would execute part of the item.
-    pub(super) fn expand(
+    /// Fails if a shell would execute part of the item, or if the item lacks a column.
+    pub(in crate::work) fn expand(
         &self,
         items: &Items,
         positions: &Range<u64>,
         variables: Variables,
     ) -> Result<Invocation, String> {
-        self.fill(|position| items.value(position), positions, variables)
+        let read = |position, column: Option<&str>| match column {
+            Some(name) => items.column(position, name),
+            None => Ok(items.value(position)),
+        };
+        self.fill(read, positions, variables)
     }
 
     /// Like [`Template::expand`], for one item of a pool.
     pub(in crate::work) fn expand_item(&self, item: &[u8], variables: Variables) -> Result<Invocation, String> {
-        self.fill(|_| OsString::from_vec(item.to_vec()), &(0..1), variables)
+        self.fill(|_, _| Ok(OsString::from_vec(item.to_vec())), &(0..1), variables)
     }
 
+    /// `read` returns the item at a position, or one of its columns.
     fn fill(
         &self,
-        value: impl Fn(u64) -> OsString,
+        read: impl Fn(u64, Option<&str>) -> Result<OsString, String>,
         positions: &Range<u64>,
         mut variables: Variables,
     ) -> Result<Invocation, String> {
-        let first = value(positions.start);
-        let end = (self.kind != Kind::Lines).then(|| value(positions.end));
+        let text = |value: &Value, position| read(position, value.column.as_deref()).map(|text| value.part.of(text));
+        let first = read(positions.start, None)?;
+        let end = (!self.kind.is_list()).then(|| read(positions.end, None)).transpose()?;
         let mut command = Vec::new();
         for (index, word) in self.words.iter().enumerate() {
-            if word[..] == [Token::Item] {
-                command.extend(positions.clone().map(&value));
+            if let [Token::Value(value)] = &word[..] {
+                for position in positions.clone() {
+                    command.push(text(value, position)?);
+                }
                 continue;
             }
             let mut bytes = Vec::new();
-            let mut contexts = self.contexts.iter().copied();
+            let mut contexts = (1..).zip(self.contexts.iter().copied());
             for token in word {
-                bytes.extend_from_slice(match token {
-                    Token::Text(text) => text,
-                    Token::Item if self.script == Some(index) => {
-                        contexts.next().unwrap_or(Context::Code).reference(&first).ok_or(UNSAFE_ITEM)?
+                match token {
+                    Token::Text(text) => bytes.extend(text),
+                    Token::Value(value) if self.script == Some(index) => {
+                        let (number, context) = contexts.next().unwrap_or((0, Context::Code));
+                        let text = text(value, positions.start)?;
+                        if *value == Value::ITEM {
+                            bytes.extend(context.reference(&text, "GOSSIP_ITEM").ok_or(UNSAFE_ITEM)?);
+                        } else {
+                            let variable = format!("GOSSIP_VALUE_{number}");
+                            bytes.extend(context.reference(&text, &variable).ok_or_else(|| unsafe_value(value))?);
+                            variables.push((variable, Some(text)));
+                        }
                     }
-                    Token::Item | Token::From => first.as_encoded_bytes(),
-                    Token::To => end.as_deref().unwrap_or_default().as_encoded_bytes(),
-                });
+                    Token::Value(value) => bytes.extend(text(value, positions.start)?.into_vec()),
+                    Token::From => bytes.extend(first.as_encoded_bytes()),
+                    Token::To => bytes.extend(end.as_deref().unwrap_or_default().as_encoded_bytes()),
+                    Token::Number => bytes.extend((positions.start + 1).to_string().bytes()),
+                    Token::Slot => {
+                        let slot = variables.iter().find(|(name, _)| name == SLOT).and_then(|(_, slot)| slot.as_ref());
+                        bytes.extend(slot.ok_or("the command has no slot for {%}")?.as_encoded_bytes());
+                    }
+                }
             }
             command.push(OsString::from_vec(bytes));
         }
@@ -152,34 +179,25 @@ impl Template {
     }
 }
 
-/// Finds one of GNU parallel's other placeholders. Left unexpanded, it would make all items write to the same output file.
-fn unsupported_placeholder(command: &[OsString]) -> Option<&'static str> {
-    let is_used =
-        |placeholder: &&str| command.iter().any(|word| word.to_string_lossy().replace("${", "").contains(placeholder));
-    ["{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"].into_iter().find(is_used)
+fn has_value(word: &[Token]) -> bool {
+    word.iter().any(|token| token.value().is_some())
 }
 
-fn tokens(mut word: &[u8]) -> Vec<Token> {
-    let mut tokens = Vec::new();
-    let mut previous = 0;
-    while let Some((&byte, rest)) = word.split_first() {
-        // `${from}` is a shell variable.
-        let is_variable = |token: &Token| previous == b'$' && *token != Token::Item;
-        if let Some((text, token)) =
-            PLACEHOLDERS.iter().find(|(text, token)| word.starts_with(text) && !is_variable(token))
-        {
-            tokens.push(token.clone());
-            word = &word[text.len()..];
-        } else {
-            match tokens.last_mut() {
-                Some(Token::Text(text)) => text.push(byte),
-                _ => tokens.push(Token::Text(vec![byte])),
-            }
-            word = rest;
-        }
-        previous = byte;
-    }
-    tokens
+fn unsafe_value(value: &Value) -> String {
+    format!(
+        "{value} has special characters, and the script would parse it as code; \
+         pass it as an argument: sh -c '… \"$1\" …' sh {value}"
+    )
+}
+
+/// The script with `{}` for each value, and nowhere else. The other placeholders never have special characters.
+fn outline(script: &[Token]) -> Vec<u8> {
+    let part = |token: &Token| match token {
+        Token::Text(text) => String::from_utf8_lossy(text).replace("{}", "{_}"),
+        Token::Value(_) => "{}".into(),
+        Token::From | Token::To | Token::Number | Token::Slot => "0".into(),
+    };
+    script.iter().map(part).collect::<String>().into_bytes()
 }
 
 #[cfg(test)]
@@ -202,8 +220,16 @@ mod tests {
         assert_eq!(expand("convert {} {}.png", 1), "convert 10 10.png");
         assert_eq!(expand("echo  {x}", 1), "echo  {x} 10", "an empty argument stays, and the item is appended");
         assert_eq!(expand("fill --range={from}..{to} ${from}", 5), "fill --range=10..15 ${from}");
-        assert_eq!(unsupported_placeholder(&["${#}".into(), "{/.}.png".into()]), Some("{/.}"));
+        assert_eq!(expand("echo ${#} {#} {{}} {{{}}} {{x}} {a:{}}", 1), "echo ${#} 1 {} {{}} {{x}} {a:10}");
         assert_eq!(expand("rm {} -v", 3), "rm 10 11 12 -v");
+    }
+
+    #[test]
+    fn the_slot_comes_from_its_variable() {
+        let template = template("train --gpu={%}", Kind::Lines, 1).unwrap();
+        let invocation = template.expand_item(b"a", vec![(SLOT.into(), Some("3".into()))]).unwrap();
+        assert_eq!(invocation.command, ["train", "--gpu=3", "a"]);
+        assert!(template.expand_item(b"a", Vec::new()).is_err());
     }
 
     #[test]
@@ -220,7 +246,9 @@ mod tests {
             ("sh -c rm\t\"$0\" {}", Kind::Lines, 2),
             ("sh -c rm\t\"$GOSSIP_ITEM\" sh", Kind::Lines, 2),
             ("sh -c for\tf;do\trm\t$f;done {}", Kind::Lines, 2),
-            ("convert {} {.}.png", Kind::Lines, 1),
+            ("convert {} {.}", Kind::Lines, 2),
+            ("convert {file}.png", Kind::Csv, 2),
+            ("sh -c cp\t$1\t$2 {from} {to}", Kind::Csv, 1),
             ("echo {}", Kind::Ids, MAX_ARGUMENTS + 1),
         ] {
             assert!(template(line, kind, batch).is_err(), "{line}");

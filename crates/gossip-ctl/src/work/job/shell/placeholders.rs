@@ -1,6 +1,6 @@
 //! Keeps an item from being executed when `{}` is inside the script of `sh -c`.
 //!
-//! An item with special characters is never pasted into the script. The script refers to `GOSSIP_ITEM` instead, and a shell does
+//! An item with special characters is never pasted into the script. The script refers to a variable instead, and a shell does
 //! not execute the value of a variable. Where the value may be parsed again as code, such an item is refused.
 
 use std::ffi::OsStr;
@@ -25,19 +25,22 @@ pub(in crate::work::job) enum Context {
 }
 
 impl Context {
-    /// The text to substitute for `item`, or `None` if the item cannot be passed safely.
-    pub(in crate::work::job) fn reference(self, item: &OsStr) -> Option<&[u8]> {
+    /// The text to substitute for `value`, which is also in `variable`. Returns `None` if it cannot be passed safely.
+    pub(in crate::work::job) fn reference(self, value: &OsStr, variable: &str) -> Option<Vec<u8>> {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"_-./:@%+".contains(byte);
-        if item.as_encoded_bytes().iter().all(is_plain) {
-            return Some(item.as_encoded_bytes());
+        // Without quotes, an empty value would not be an argument.
+        let vanishes = value.is_empty() && self == Context::Unquoted;
+        if value.as_encoded_bytes().iter().all(is_plain) && !vanishes {
+            return Some(value.as_encoded_bytes().to_vec());
         }
         // With `?`, the script fails if a wrapper such as `sudo` has dropped the variable.
-        match self {
-            Context::Unquoted => Some(b"\"${GOSSIP_ITEM?}\""),
-            Context::DoubleQuoted => Some(b"${GOSSIP_ITEM?}"),
-            Context::SingleQuoted => Some(b"'\"${GOSSIP_ITEM?}\"'"),
-            Context::Code => None,
-        }
+        let reference = match self {
+            Context::Unquoted => format!("\"${{{variable}?}}\""),
+            Context::DoubleQuoted => format!("${{{variable}?}}"),
+            Context::SingleQuoted => format!("'\"${{{variable}?}}\"'"),
+            Context::Code => return None,
+        };
+        Some(reference.into_bytes())
     }
 }
 
@@ -228,7 +231,7 @@ mod tests {
         let mut parts = script.split("{}");
         let mut filled = parts.next()?.to_string();
         for (context, part) in contexts(script.as_bytes()).into_iter().zip(parts) {
-            filled += std::str::from_utf8(context.reference(ITEM.as_ref())?).unwrap();
+            filled += std::str::from_utf8(&context.reference(ITEM.as_ref(), "GOSSIP_ITEM")?).unwrap();
             filled += part;
         }
         Some(filled)
@@ -254,7 +257,7 @@ mod tests {
         ] {
             assert_eq!(fill(script), None, "{script}");
         }
-        assert_eq!(Context::Code.reference("dir/müller-1.jpg".as_ref()), Some("dir/müller-1.jpg".as_bytes()));
+        assert_eq!(Context::Code.reference("dir/müller-1.jpg".as_ref(), "V"), Some("dir/müller-1.jpg".into()));
     }
 
     #[test]
