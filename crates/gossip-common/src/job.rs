@@ -31,6 +31,10 @@ pub struct Job {
     /// Free-form metadata from the user.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
+    /// Random. It tells apart two creations with the same name and items, as before and after `run reset`. Version 0.2
+    /// ignores it, and does not write it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub id: String,
 }
 
 /// The type of a job's items. A version that does not know a kind refuses the job, so a new kind needs no new [`FORMAT`].
@@ -99,7 +103,14 @@ mod tests {
     use super::*;
 
     fn job(items: u64) -> Job {
-        Job { gossip_job: FORMAT, kind: Kind::Ids, items, input: format!("0..{items}"), metadata: String::new() }
+        Job {
+            gossip_job: FORMAT,
+            kind: Kind::Ids,
+            items,
+            input: format!("0..{items}"),
+            metadata: String::new(),
+            id: String::new(),
+        }
     }
 
     #[test]

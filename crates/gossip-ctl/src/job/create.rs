@@ -63,7 +63,7 @@ fn plan_list(kind: Kind, list: &List, metadata: String) -> Result<(Job, Vec<Shar
     let items = blocks.last().map_or(0, |block| block.positions.end);
     let layout = list.layout.as_ref().map(Layout::encode).unwrap_or_default();
     let input = format!("{:x}", Sha256::new().chain_update(layout).chain_update(&list.items).finalize());
-    let job = Job { gossip_job: FORMAT, kind, items, input, metadata };
+    let job = Job { gossip_job: FORMAT, kind, items, input, metadata, id: String::new() };
     let roots = blocks.into_iter().map(|block| root(&job, block.positions, block.bytes)).collect();
     Ok((job, roots))
 }
@@ -76,7 +76,7 @@ fn plan_range(input: &JobInput, metadata: String) -> Result<(Job, Vec<ShardSpec>
         (_, Some(dates)) => (Kind::Dates, range(Sequence::dates(dates)?)),
         _ => (Kind::Uuids, (input.uuids.unwrap_or(1), String::new())),
     };
-    let job = Job { gossip_job: FORMAT, kind, items, input, metadata };
+    let job = Job { gossip_job: FORMAT, kind, items, input, metadata, id: String::new() };
     // Start with one root shard. Workers split it as needed, at batch boundaries.
     let roots = vec![root(&job, 0..items, Vec::new())];
     Ok((job, roots))
@@ -87,9 +87,10 @@ pub(super) fn root(job: &Job, positions: std::ops::Range<u64>, metadata: Vec<u8>
     ShardSpec { metadata, ..ShardSpec::new(name, job.key(positions.start), job.key(positions.end)) }
 }
 
-/// Creates the run, or returns it if it exists with the same items.
+/// Creates the run with a new [`Job::id`], or returns it if it exists with the same items.
 pub(super) async fn open(client: &Client, run: &str, job: &Job) -> Result<RunInfo, Failure> {
-    let info = match client.create_run(client.op_id(), run, job.encode()).await {
+    let op = client.op_id();
+    let info = match client.create_run(op, run, Job { id: op.to_string(), ..job.clone() }.encode()).await {
         Err(error) if error.kind() == Reason::RunExists => client.get_run(run, Consistency::Linearizable).await?.value,
         created => created?,
     };

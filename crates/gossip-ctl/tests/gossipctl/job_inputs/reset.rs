@@ -4,7 +4,7 @@ use gossip_client::{Client, Options};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, expect_exit, signal};
+use crate::fixture::{Fixture, expect_exit, signal, until};
 
 /// A job whose list has several blocks. Also returns the list.
 fn job() -> (Fixture, String) {
@@ -109,4 +109,19 @@ async fn an_interrupted_reset_is_finished_by_repeating_it() {
         assert!(out == lines, "{state}");
     }
     assert_eq!(fixture.node.json("run progress r")["limit"], json!(2));
+}
+
+#[test]
+fn a_worker_from_before_a_reset_does_not_continue() {
+    let fixture = Fixture::with_job("--ids 0..5");
+    let worker = fixture.worker("", "echo $$ > pids; until [ -e go ]; do sleep 0.05; done").spawn().unwrap();
+    fixture.pids(1);
+    signal(&worker, Signal::SIGSTOP);
+    fixture.node.json("run cancel r");
+    fixture.node.json("run reset r");
+    signal(&worker, Signal::SIGCONT);
+    fixture.write("go", "");
+    assert!(expect_exit(5, worker.wait_with_output()).1.contains("created again"));
+    until("it has released its shard", || fixture.node.json("run progress r")["leased"] == json!(0));
+    assert_eq!(fixture.node.json("run progress r")["items"]["done"], json!(0));
 }
