@@ -89,7 +89,14 @@ fn names(table: &Table) -> Vec<&str> {
 }
 
 fn job(items: u64) -> Job {
-    Job { gossip_job: FORMAT, kind: Kind::Ids, items, input: format!("0..{items}"), metadata: String::new() }
+    Job {
+        gossip_job: FORMAT,
+        kind: Kind::Ids,
+        items,
+        input: format!("0..{items}"),
+        metadata: String::new(),
+        id: String::new(),
+    }
 }
 
 #[test]
