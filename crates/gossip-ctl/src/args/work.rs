@@ -1,6 +1,7 @@
 //! The flags of `work`.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
@@ -28,6 +29,21 @@ pub struct Work {
     /// Jobs only: exit after this many items fail in a row; 0 never exits [default: 8, or 100 after a success]
     #[arg(long, value_name = "N")]
     pub max_failures: Option<u32>,
+    /// Jobs only: set an item aside at once if its command exits with one of these codes
+    #[arg(long, value_name = "CODE,…", value_delimiter = ',', value_parser = value_parser!(u8).range(1..))]
+    pub no_retry: Vec<u8>,
+    /// Jobs only: store each item's stdout in this folder, for `run results`
+    #[arg(long, value_name = "DIR")]
+    pub results: Option<PathBuf>,
+    /// Jobs only: print each line of output at once, also from a try that fails later
+    #[arg(long)]
+    pub live: bool,
+    /// Jobs only: start at most this many commands on all workers together, such as 10/s, 100/m or 1/5s
+    #[arg(long = "rate", value_name = "N/TIME", value_parser = start_interval)]
+    pub start_interval: Option<Duration>,
+    /// Jobs only: start the command once per slot. It reads requests as JSON lines, and answers on file descriptor 3
+    #[arg(long)]
+    pub persistent: bool,
     /// Fail a command that neither finishes nor saves a checkpoint for this long
     #[arg(long, value_name = "TIME", value_parser = parse::some_time)]
     pub stall: Option<Duration>,
@@ -47,5 +63,34 @@ impl Work {
     /// The number of parallel commands, outside a pool.
     pub fn slots(&self) -> u16 {
         self.jobs.unwrap_or(1)
+    }
+
+    /// One of the given flags that only a job supports.
+    pub fn job_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--batch", self.batch.is_some()),
+            ("--tries", self.tries.is_some()),
+            ("--max-failures", self.max_failures.is_some()),
+            ("--no-retry", !self.no_retry.is_empty()),
+            ("--results", self.results.is_some()),
+            ("--live", self.live),
+            ("--rate", self.start_interval.is_some()),
+            ("--persistent", self.persistent),
+        ];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
+}
+
+/// Converts a rate to the time between two starts.
+fn start_interval(rate: &str) -> Result<Duration, String> {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    let interval = rate.split_once('/').and_then(|(count, time)| {
+        let one = if time.starts_with(char::is_alphabetic) { "1" } else { "" };
+        parse::some_time(&format!("{one}{time}")).ok()?.checked_div(count.parse().ok()?)
+    });
+    match interval {
+        Some(interval) if interval <= DAY => Ok(interval),
+        Some(_) => Err("the lowest rate is 1/d".into()),
+        None => Err("use a whole number above zero and a time, such as 10/s, 100/m or 1/5s".into()),
     }
 }

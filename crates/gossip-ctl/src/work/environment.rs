@@ -22,6 +22,11 @@ pub(super) fn apply(variables: &Variables, command: &mut Command) {
     }
 }
 
+/// `slot` numbers a worker's parallel commands, from 1.
+pub(super) fn of_slot(slot: u16) -> (String, Option<OsString>) {
+    ("GOSSIP_SLOT".into(), Some(slot.to_string().into()))
+}
+
 pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {
     let lease = guard.lease();
     let variables = [

@@ -1,12 +1,16 @@
 //! The worker loop for a job: one command per item or batch, with retries, checkpoints and automatic splits.
 
 mod attempt;
+mod capture;
 mod claim;
 mod context;
 mod health;
 mod items;
 mod lease;
 mod output;
+mod persistent;
+mod progress_line;
+mod rate;
 mod runner;
 mod shard;
 mod shell;
@@ -34,31 +38,53 @@ const END_POLL: Duration = Duration::from_millis(250);
 
 /// Succeeds only if every item of the job is done or skipped.
 pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
-    let cx = Context::new(worker, job)?;
-    let slot = async || {
-        let mut runner = Runner::default();
+    worker.drain_on_signal()?;
+    let cx = Context::new(worker, job).await?;
+    let slot = async |slot| {
+        let mut runner = Runner::new(slot);
         let outcome = process_shards(&cx, &mut runner).await;
-        runner.finish().await.map_err(super::supervisor::failed).and(outcome)
+        // A persistent command may be slow to exit, and the other slots must not continue meanwhile.
+        worker.shutdown.drain();
+        runner.close(&cx).await.map_err(super::supervisor::failed).and(outcome)
     };
-    tokio::select! {
-        outcome = worker.in_parallel(slot) => outcome?,
+    let outcome = tokio::select! {
+        outcome = worker.in_parallel(slot) => outcome,
         never = stop_when_only_failures_remain(worker) => match never {},
-    }
+        never = rate::grant_starts(worker, cx.rate_limit.as_ref()) => match never {},
+        never = progress_line::show(worker, &cx.output) => match never {},
+    };
+    cx.output.end_progress().await;
+    outcome?;
     if worker.shutdown.signal().is_some() {
         return Ok(());
     }
     let progress = read_with_retries(&worker.client, worker.run()).await?;
     worker.log(&progress.report(None));
-    let retried =
-        || Err(Failure::Incomplete("failed items were retried while this worker stopped; start it again".into()));
-    progress.outcome().unwrap_or_else(retried)
+    match progress.outcome() {
+        None if worker.shutdown.was_drained_by_signal() => Err(worker.drained()),
+        None => Err(Failure::Incomplete("failed items were retried while this worker stopped; start it again".into())),
+        Some(Ok(())) if cx.health.started() == 0 => {
+            let run = worker.run();
+            let text = format!("this worker ran 0 items, because all were already done. `run reset {run}` starts over");
+            worker.notice(run, &text);
+            Ok(())
+        }
+        Some(outcome) => {
+            if cx.health.started() == 0 {
+                worker.notice(worker.run(), "this worker ran 0 items");
+            }
+            outcome
+        }
+    }
 }
 
 async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Failure> {
     let mut ready = None;
     while let Some(guard) = claim::next(cx, ready.take()).await? {
-        if !cx.worker.verify_run(&guard, Some(&cx.job)).await? {
-            continue;
+        let Some(run) = cx.worker.verify_run(&guard, Some(&cx.job)).await? else { continue };
+        if cx.output.results().is_some_and(|results| !results.belongs_to(&run)) {
+            let _ = guard.give_back().await;
+            return Err(Failure::Incomplete(format!("{} was reset or created again; restart this worker", run.run)));
         }
         let next = shard::process(cx, &guard, runner).await;
         // The lease may still be live even if the guard considers it lost. If the release fails, the lease expires.

@@ -115,7 +115,13 @@ async fn run(client: &Client, args: &Lock, guard: &LeaseGuard, signals: &mut Sig
     let mut ticks = interval(CHECK_INTERVAL);
     let event = loop {
         let request = tokio::select! {
-            event = supervisor.events.next::<Event>() => break event,
+            event = supervisor.events.next::<Event>() => match event {
+                Some(Event::Notice(text)) => {
+                    warn(&printable(&text));
+                    None
+                }
+                event => break event,
+            },
             _ = ticks.tick() => deadlines.check(),
             Some(received) = signals.next() => {
                 // The terminal has sent its signal to the command too.
@@ -128,7 +134,7 @@ async fn run(client: &Client, args: &Lock, guard: &LeaseGuard, signals: &mut Sig
     };
     supervisor.finish().await?;
     match event {
-        Some(Event::Ended { cause, expired, .. }) => Ok((cause, expired)),
+        Some(Event::Ended { exit, .. }) => Ok((exit.cause, exit.expired)),
         _ => Err(io::Error::other("its supervisor has died")),
     }
 }

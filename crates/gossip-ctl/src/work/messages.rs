@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::UnixStream as StdStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_common::job::Cause;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::Mutex;
 
 /// The deadline by which a command must exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,12 @@ pub(super) struct Invocation {
 pub(super) enum Request {
     /// Run the command for an item of a job.
     Run(Invocation, Deadline),
+    /// Start a persistent command.
+    Start(Invocation),
+    /// Write this line to the persistent command, and read its answer.
+    Ask(String, Deadline),
+    /// Close the persistent command's stdin, and wait for it to exit.
+    Close(Deadline),
     /// A new [`Deadline::until`].
     Until(u64),
     /// Forward this signal to the command.
@@ -48,20 +56,34 @@ pub(super) enum Event {
     Unreadable(String),
     /// The command could not be started. `is_permanent` means that no other arguments would help.
     NotStarted { message: String, is_permanent: bool },
-    /// The command and all its descendants have exited.
+    /// A message for the user about the command's processes.
+    Notice(String),
+    /// A line from a persistent command.
+    Answer(String),
+    /// A persistent command that has answered before has exited without reading the request.
+    Unread(Exit),
+    /// The command and its descendants have exited.
     Ended {
-        cause: Cause,
+        exit: Exit,
         /// For a shard's command, the last line of its stderr.
         last_line: Option<String>,
-        /// Whether the command was stopped because its lease deadline was near.
-        expired: bool,
     },
+}
+
+/// How a command ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Exit {
+    pub(super) cause: Cause,
+    /// Whether the command was stopped because its lease deadline was near.
+    pub(super) expired: bool,
+    /// The ids of the daemons that it has left running. If there are any, the supervisor must not be used again.
+    pub(super) daemons: Vec<i32>,
 }
 
 pub(super) fn open(socket: StdStream) -> io::Result<(Receiver, Sender)> {
     socket.set_nonblocking(true)?;
     let (reader, writer) = UnixStream::from_std(socket)?.into_split();
-    Ok((Receiver(BufReader::new(reader).lines()), Sender(writer)))
+    Ok((Receiver(BufReader::new(reader).lines()), Sender(Arc::new(Mutex::new(writer)))))
 }
 
 #[derive(Debug)]
@@ -75,15 +97,21 @@ impl Receiver {
     }
 }
 
-#[derive(Debug)]
-pub(super) struct Sender(OwnedWriteHalf);
+#[derive(Clone, Debug)]
+pub(super) struct Sender(Arc<Mutex<OwnedWriteHalf>>);
 
 impl Sender {
     /// Ignores write errors. The receiver notices when the other process has exited.
-    pub(super) async fn send(&mut self, message: &impl Serialize) {
+    pub(super) async fn send(&self, message: &impl Serialize) {
         if let Ok(mut line) = serde_json::to_string(message) {
             line.push('\n');
-            let _ = self.0.write_all(line.as_bytes()).await;
+            let _ = self.0.lock().await.write_all(line.as_bytes()).await;
         }
+    }
+
+    /// Sends an [`Event::Notice`] in the background. A paused `gossipctl` must not keep the supervisor from its deadline.
+    pub(super) fn notify(&self, text: String) {
+        let sender = self.clone();
+        tokio::spawn(async move { sender.send(&Event::Notice(text)).await });
     }
 }

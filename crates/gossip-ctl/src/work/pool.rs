@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::environment;
 use super::job::template::Template;
+use super::process_tree::Role;
 use super::shard_command::{self, Ended};
 use super::worker::{self, Worker, backoff, warn};
 use crate::failure::Failure;
@@ -137,7 +138,8 @@ impl Pool<'_> {
             Err(message) => return not_started(message),
         };
         let save = |latest| drop(cursor.send_replace(latest));
-        let ended = shard_command::supervise(self.worker, item.guard(), &invocation, item.stopping(), save);
+        let ended =
+            shard_command::supervise(self.worker, item.guard(), &invocation, Role::Holder, item.stopping(), save);
         ended.await.unwrap_or_else(|error| not_started(format!("cannot run the command: {error}")))
     }
 

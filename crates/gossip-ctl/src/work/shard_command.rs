@@ -10,8 +10,9 @@ use gossip_common::job::Cause;
 use tokio::sync::watch;
 
 use super::control::{Control, Interruption};
-use super::messages::{Event, Invocation};
-use super::supervisor::Supervisor;
+use super::messages::{Event, Exit, Invocation};
+use super::process_tree::Role;
+use super::supervisor::{Supervisor, adopt_daemons};
 use super::worker::{Worker, warn};
 use super::{environment, shard_supervisor};
 use crate::parse::readable_key;
@@ -34,23 +35,25 @@ pub(super) enum Ended {
 }
 
 /// Runs the command. Returns how it ended, and whether the cursor moved.
-pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ended, bool)> {
+pub(super) async fn run(worker: &Worker, guard: &LeaseGuard, slot: u16) -> io::Result<(Ended, bool)> {
     let granted = guard.grant().cursor.as_ref();
     let is_unordered = granted.is_some_and(|cursor| cursor.token == UNORDERED);
     let resumed = granted.filter(|_| !is_unordered).map(|cursor| &cursor.key[..]);
-    let variables = environment::of_shard(guard, resumed.unwrap_or_default());
+    let mut variables = environment::of_shard(guard, resumed.unwrap_or_default());
+    variables.push(environment::of_slot(slot));
     let invocation = Invocation { command: worker.args.command.clone(), variables };
 
     let (to_save, unsaved) = watch::channel(None);
     let mut checkpoints = Checkpoints { guard, last: granted.map(|cursor| cursor.key.clone()), is_unordered, to_save };
     let run = async move {
-        let ended = match supervise(worker, guard, &invocation, pending(), |key| checkpoints.push(key)).await? {
-            // The command had resumed from a cursor that may have skipped keys.
-            Ended::Exited { cause: Cause::ExitCode(0), .. } if checkpoints.is_unordered && resumed.is_some() => {
-                Ended::Stopped
-            }
-            ended => ended,
-        };
+        let ended =
+            match supervise(worker, guard, &invocation, Role::Task, pending(), |key| checkpoints.push(key)).await? {
+                // The command had resumed from a cursor that may have skipped keys.
+                Ended::Exited { cause: Cause::ExitCode(0), .. } if checkpoints.is_unordered && resumed.is_some() => {
+                    Ended::Stopped
+                }
+                ended => ended,
+            };
         let has_moved = !checkpoints.is_unordered && checkpoints.last.as_deref() != resumed;
         drop(checkpoints);
         Ok((ended, has_moved))
@@ -58,18 +61,19 @@ pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ende
     tokio::join!(run, save(worker, guard, unsaved)).0
 }
 
-/// Runs a command until it and all its descendants have exited. It gets SIGTERM when `stop` resolves.
+/// Runs a command until it and its descendants have exited. It gets SIGTERM when `stop` resolves.
 pub(super) async fn supervise(
     worker: &Worker,
     guard: &LeaseGuard,
     invocation: &Invocation,
+    role: Role,
     stop: impl Future<Output = ()>,
     mut on_checkpoint: impl FnMut(Vec<u8>),
 ) -> io::Result<Ended> {
     let mut control = Control::new(worker, guard);
-    let deadline = serde_json::to_string(&control.deadline())?;
+    let settings = serde_json::to_string(&(control.deadline(), role))?;
     let mut supervisor = Supervisor::start(&worker.client, |command| {
-        command.arg(shard_supervisor::SUPERVISE).arg(deadline).args(&invocation.command);
+        command.arg(shard_supervisor::SUPERVISE).arg(settings).args(&invocation.command);
         environment::apply(&invocation.variables, command.as_std_mut());
     })?;
     let mut stop = pin!(stop.fuse());
@@ -88,13 +92,17 @@ pub(super) async fn supervise(
                     "file descriptor 3: expected `checkpoint KEY`, got {line:?}"
                 )),
                 Some(Event::NotStarted { message, .. }) => break Ended::NotStarted(message),
-                Some(Event::Ended { cause, last_line, expired }) => break match control.interruption() {
-                    Some(Interruption::Signal) => Ended::Stopped,
-                    Some(Interruption::Stalled) => Ended::Exited { cause: Cause::Stalled, last_line },
-                    None if expired => Ended::Abandoned,
-                    None => Ended::Exited { cause, last_line },
-                },
-                None => break Ended::Abandoned,
+                Some(Event::Notice(text)) => worker.notice(&guard.lease().shard, &text),
+                Some(Event::Ended { exit: Exit { cause, expired, daemons }, last_line }) => {
+                    adopt_daemons(&daemons);
+                    break match control.interruption() {
+                        Some(Interruption::Signal) => Ended::Stopped,
+                        Some(Interruption::Stalled) => Ended::Exited { cause: Cause::Stalled, last_line },
+                        None if expired => Ended::Abandoned,
+                        None => Ended::Exited { cause, last_line },
+                    };
+                }
+                Some(Event::Answer(_) | Event::Unread(_)) | None => break Ended::Abandoned,
             },
         }
     };

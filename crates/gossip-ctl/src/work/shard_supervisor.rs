@@ -18,9 +18,9 @@ use tokio::time::timeout;
 use super::exec::exec;
 use super::last_lines::LastLines;
 use super::messages::{Deadline, Event, Sender};
-use super::process_tree::{self, LINGER, Monitor};
+use super::process_tree::{self, LINGER, Monitor, ProcessTree, Role};
 
-/// The supervisor's first argument. The deadline as JSON and the command follow.
+/// The supervisor's first argument. The deadline and the role as JSON, and the command follow.
 pub(super) const SUPERVISE: &str = "supervise-command";
 
 /// The first argument of the process that executes the command. The supervisor's process id and the command follow.
@@ -34,15 +34,15 @@ const NOT_STARTED: &[u8] = b"\0not started ";
 
 /// Returns when the command and all its descendants have exited.
 pub(super) fn supervise(line: &[OsString]) -> io::Result<()> {
-    let [deadline, command @ ..] = line else { return Err(io::Error::other("no command")) };
-    let deadline = serde_json::from_slice(deadline.as_encoded_bytes())?;
+    let [settings, command @ ..] = line else { return Err(io::Error::other("no command")) };
+    let (deadline, role) = serde_json::from_slice(settings.as_encoded_bytes())?;
     // Do this before any other file is opened, so that the pipe gets file descriptor 3.
     let (checkpoints, three) = third_descriptor()?;
-    process_tree::supervise(async |monitor, events| run(monitor, events, deadline, command, checkpoints, three).await)
+    process_tree::supervise(async |monitor| run(monitor, deadline, role, command, checkpoints, three).await)
 }
 
 /// A pipe whose writing end is file descriptor 3, which the command inherits.
-fn third_descriptor() -> io::Result<(PipeReader, OwnedFd)> {
+pub(super) fn third_descriptor() -> io::Result<(PipeReader, OwnedFd)> {
     // The caller's shell may have left descriptor 3 open.
     let _ = nix::unistd::close(3);
     let (reader, writer): (PipeReader, PipeWriter) = io::pipe()?;
@@ -57,8 +57,8 @@ fn third_descriptor() -> io::Result<(PipeReader, OwnedFd)> {
 
 async fn run(
     mut monitor: Monitor,
-    events: Sender,
     deadline: Deadline,
+    role: Role,
     command: &[OsString],
     checkpoints: PipeReader,
     three: OwnedFd,
@@ -77,15 +77,20 @@ async fn run(
     let (sender, last_line) = oneshot::channel();
     // A separate thread, because our own stderr may block.
     thread::spawn(move || sender.send(forward_stderr(stderr)));
-    let forwarded = tokio::spawn(forward_checkpoints(pipe::Receiver::from_owned_fd(checkpoints.into())?, events));
+    let checkpoints = pipe::Receiver::from_owned_fd(checkpoints.into())?;
+    let forwarded = tokio::spawn(forward_checkpoints(checkpoints, monitor.events.clone()));
 
-    let Some((cause, expired)) = monitor.watch(Pid::from_raw(child.id().cast_signed()), deadline).await else {
-        return Ok(());
-    };
+    let mut tree = ProcessTree::new(Pid::from_raw(child.id().cast_signed()), role);
+    let Some(exit) = monitor.watch(&mut tree, deadline).await else { return Ok(()) };
     // The pipes are closed by now, unless the command passed them to another process.
     let last_line = timeout(LINGER, last_line).await.map(Result::unwrap_or_default).unwrap_or_default();
-    let Ok(Ok(Some(mut events))) = timeout(LINGER, forwarded).await else { return Ok(()) };
-    events.send(&Event::Ended { cause, last_line, expired }).await;
+    let is_forwarded = match timeout(LINGER, forwarded).await {
+        Ok(has_started) => has_started.unwrap_or_default(),
+        Err(_) => !exit.daemons.is_empty(),
+    };
+    if is_forwarded {
+        monitor.events.send(&Event::Ended { exit, last_line }).await;
+    }
     Ok(())
 }
 
@@ -105,8 +110,8 @@ fn forward_stderr(mut stderr: impl Read) -> Option<String> {
     }
 }
 
-/// Forwards what the command writes to file descriptor 3, until the pipe closes.
-async fn forward_checkpoints(mut checkpoints: pipe::Receiver, mut events: Sender) -> Option<Sender> {
+/// Forwards what the command writes to file descriptor 3, until the pipe closes. Returns whether it was started.
+async fn forward_checkpoints(mut checkpoints: pipe::Receiver, events: Sender) -> bool {
     let mut line = Vec::new();
     let mut buffer = vec![0; 8 * 1024];
     let mut is_open = true;
@@ -120,7 +125,7 @@ async fn forward_checkpoints(mut checkpoints: pipe::Receiver, mut events: Sender
                 let event = parse_line(&line);
                 events.send(&event).await;
                 if matches!(event, Event::NotStarted { .. }) {
-                    return None;
+                    return false;
                 }
                 line.clear();
             }
@@ -128,7 +133,7 @@ async fn forward_checkpoints(mut checkpoints: pipe::Receiver, mut events: Sender
             line.extend_from_slice(&part[..part.len().min(space)]);
         }
     }
-    Some(events)
+    true
 }
 
 fn parse_line(line: &[u8]) -> Event {

@@ -26,16 +26,19 @@ const SILENT_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
     worker.reject_job_flags("has shards from `shard register`")?;
+    worker.drain_on_signal()?;
     // The number of consecutive commands that ended without progress.
     let failures = Cell::new(0);
     let busy = Cell::new(0);
-    let slot = async || {
+    let has_run = Cell::new(false);
+    let slot = async |slot| {
         while let Some(guard) = worker.claim().await? {
-            if !worker.verify_run(&guard, None).await? {
+            if worker.verify_run(&guard, None).await?.is_none() {
                 continue;
             }
             busy.set(busy.get() + 1);
-            let delay = process(worker, &guard, &failures).await;
+            has_run.set(true);
+            let delay = process(worker, &guard, slot, &failures).await;
             busy.set(busy.get() - 1);
             drop(guard);
             if let Some(delay) = delay? {
@@ -45,14 +48,31 @@ pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
         Ok(())
     };
     tokio::select! {
-        outcome = worker.in_parallel(slot) => outcome,
+        outcome = worker.in_parallel(slot) => outcome?,
         never = explain_waiting(worker, &busy) => match never {},
     }
+    if worker.shutdown.signal().is_some() {
+        return Ok(());
+    }
+    if worker.shutdown.was_drained_by_signal()
+        && !has_ended(&worker.client.get_run(worker.run(), Consistency::Linearizable).await?.value)
+    {
+        return Err(worker.drained());
+    }
+    if !has_run.get() {
+        worker.notice(worker.run(), "this worker ran nothing, because no shard was left");
+    }
+    Ok(())
 }
 
 /// Returns how long to wait before the next shard.
-async fn process(worker: &Worker, guard: &LeaseGuard, failures: &Cell<u32>) -> Result<Option<Duration>, Failure> {
-    let (ended, has_moved) = shard_command::run(worker, guard).await.map_err(supervisor::failed)?;
+async fn process(
+    worker: &Worker,
+    guard: &LeaseGuard,
+    slot: u16,
+    failures: &Cell<u32>,
+) -> Result<Option<Duration>, Failure> {
+    let (ended, has_moved) = shard_command::run(worker, guard, slot).await.map_err(supervisor::failed)?;
     let log = |end, reason: &str| log_outcome(worker, guard, end, reason);
     failures.set(if has_moved { 1 } else { failures.get().saturating_add(1) });
     match ended {

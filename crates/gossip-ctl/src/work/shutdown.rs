@@ -1,6 +1,8 @@
 //! Signals shutdown to all of a worker's loops, after a signal or when one of the loops exits.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use gossip_common::signals::is_ignored;
@@ -25,11 +27,16 @@ pub(super) struct Shutdown {
     stopping: watch::Sender<bool>,
     /// The latest signal.
     signal: watch::Sender<Option<Signal>>,
+    was_drained_by_signal: Arc<AtomicBool>,
 }
 
 impl Shutdown {
     pub(super) fn new() -> io::Result<Shutdown> {
-        let shutdown = Shutdown { stopping: watch::Sender::new(false), signal: watch::Sender::new(None) };
+        let shutdown = Shutdown {
+            stopping: watch::Sender::new(false),
+            signal: watch::Sender::new(None),
+            was_drained_by_signal: Arc::default(),
+        };
         for signal in stop_signals() {
             let mut stream = unix::signal(SignalKind::from_raw(signal as i32))?;
             let stopping = shutdown.stopping.clone();
@@ -47,6 +54,24 @@ impl Shutdown {
     /// Lets running commands finish, and starts no new ones.
     pub(super) fn drain(&self) {
         self.stopping.send_replace(true);
+    }
+
+    /// From now on, SIGUSR1 calls `announce` and drains.
+    pub(super) fn drain_on_signal(&self, announce: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        let mut stream = unix::signal(SignalKind::user_defined1())?;
+        let stopping = self.stopping.clone();
+        let was_drained = self.was_drained_by_signal.clone();
+        tokio::spawn(async move {
+            stream.recv().await;
+            was_drained.store(true, Ordering::Relaxed);
+            stopping.send_replace(true);
+            announce();
+        });
+        Ok(())
+    }
+
+    pub(super) fn was_drained_by_signal(&self) -> bool {
+        self.was_drained_by_signal.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_stopping(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use gossip_client::Client;
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, waitpid};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
@@ -25,6 +25,22 @@ const NAME: &str = "gossip-supervisor";
 /// The running supervisors, and the children inherited from a shell that called `exec`. Any other child is an orphan of
 /// a command whose supervisor was killed.
 static KNOWN_CHILDREN: LazyLock<Mutex<BTreeSet<Pid>>> = LazyLock::new(|| Mutex::new(children().into_iter().collect()));
+
+/// The daemons that successful commands have left running. They become our children when their supervisor exits.
+static DAEMONS: Mutex<BTreeSet<Pid>> = Mutex::new(BTreeSet::new());
+
+fn daemons() -> MutexGuard<'static, BTreeSet<Pid>> {
+    DAEMONS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Keeps these processes from being killed as orphans. Also reaps the earlier ones that have exited.
+pub(super) fn adopt_daemons(ids: &[i32]) {
+    let mut daemons = daemons();
+    daemons.retain(|daemon| {
+        !matches!(waitpid(*daemon, Some(WaitPidFlag::WNOHANG)), Ok(WaitStatus::Exited(..) | WaitStatus::Signaled(..)))
+    });
+    daemons.extend(ids.iter().copied().map(Pid::from_raw));
+}
 
 fn known_children() -> MutexGuard<'static, BTreeSet<Pid>> {
     KNOWN_CHILDREN.lock().unwrap_or_else(PoisonError::into_inner)
@@ -73,7 +89,7 @@ impl Supervisor {
 fn kill_orphans() -> bool {
     let known = known_children();
     let mut has_killed = false;
-    for orphan in children().into_iter().filter(|child| !known.contains(child)) {
+    for orphan in children().into_iter().filter(|child| !known.contains(child) && !daemons().contains(child)) {
         has_killed |= kill(orphan, Signal::SIGKILL).is_ok();
         let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
     }

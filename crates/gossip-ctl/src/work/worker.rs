@@ -1,22 +1,30 @@
 //! The settings and state that all parallel loops of one `gossipctl work` share.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use gossip_client::{Client, Consistency, Cursor, Error, LeaseGuard, LeaseOptions, Reason};
+use gossip_client::{Client, Consistency, Cursor, Error, LeaseGuard, LeaseOptions, Reason, RunInfo};
 use gossip_common::job::Job;
 use gossip_common::logs;
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::shutdown::Shutdown;
+use super::supervisor;
 use crate::args::Work;
 use crate::failure::Failure;
-use crate::show::Report;
+use crate::show::{self, Report, printable};
 
 /// A command gets SIGTERM this long before the lease may be lost, or a fifth of the lease if that is less.
 const MAX_NOTICE: Duration = Duration::from_millis(1_500);
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Whether the terminal's cursor may be at the start of a progress line, which other output must erase first.
+pub(super) static HAS_PROGRESS_LINE: AtomicBool = AtomicBool::new(false);
+
+pub(super) const ERASE_LINE: &str = "\x1b[K";
 
 #[derive(Debug)]
 pub(super) struct Worker {
@@ -24,7 +32,7 @@ pub(super) struct Worker {
     pub(super) name: String,
     pub(super) args: Work,
     pub(super) shutdown: Shutdown,
-    json: bool,
+    pub(super) json: bool,
 }
 
 impl Worker {
@@ -39,14 +47,23 @@ impl Worker {
 
     /// `kind` says what the run is instead of a job.
     pub(super) fn reject_job_flags(&self, kind: &str) -> Result<(), Failure> {
-        if self.args.batch.is_none() && self.args.tries.is_none() && self.args.max_failures.is_none() {
-            return Ok(());
-        }
+        let Some(flag) = self.args.job_flag() else { return Ok(()) };
         Err(Failure::Usage(format!(
-            "--batch, --tries and --max-failures need a job from `run create --lines`, `--ids`, `--dates` or `--uuids`, \
-             but {} {kind}",
+            "{flag} needs a job, such as from `run create --lines` or `--ids`, but {} {kind}",
             self.run()
         )))
+    }
+
+    /// From now on, SIGUSR1 lets the running commands finish, and starts no new ones.
+    pub(super) fn drain_on_signal(&self) -> Result<(), Failure> {
+        let report = notice_report(self.run(), "got SIGUSR1; finishing the running commands, and starting no more");
+        let json = self.json;
+        self.shutdown.drain_on_signal(move || log(json, &report)).map_err(supervisor::failed)
+    }
+
+    /// The outcome of a worker that SIGUSR1 stopped before the end of the run.
+    pub(super) fn drained(&self) -> Failure {
+        Failure::Incomplete(format!("this worker was drained, and {} is not finished", self.run()))
     }
 
     /// Waits for a free shard. Returns `None` when the run has ended or the worker is stopping.
@@ -61,12 +78,16 @@ impl Worker {
     }
 
     /// Checks that the run's job definition, or its absence, is unchanged since this worker started. The run may have
-    /// been deleted and recreated, and its positions would then refer to other items. Returns `false` if the lease was
-    /// lost first.
-    pub(super) async fn verify_run(&self, guard: &LeaseGuard, expected: Option<&Job>) -> Result<bool, Failure> {
+    /// been deleted and recreated, and its positions would then refer to other items. Returns the run, or `None` if
+    /// the lease was lost first.
+    pub(super) async fn verify_run(
+        &self,
+        guard: &LeaseGuard,
+        expected: Option<&Job>,
+    ) -> Result<Option<RunInfo>, Failure> {
         while guard.check().is_ok() {
             match self.client.get_run(self.run(), Consistency::Linearizable).await {
-                Ok(run) if crate::job::of(&run.value)?.as_ref() == expected => return Ok(true),
+                Ok(run) if crate::job::of(&run.value)?.as_ref() == expected => return Ok(Some(run.value)),
                 Ok(_) => {
                     let _ = guard.give_back().await;
                     let message = format!("{} was deleted and created again with different items", self.run());
@@ -76,7 +97,7 @@ impl Worker {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Saves a checkpoint, retrying while the lease is held. Returns `false` if the lease was lost first.
@@ -92,24 +113,38 @@ impl Worker {
         }
     }
 
-    /// Runs `--jobs` copies of a loop. When one ends, the others finish their current command and end too.
-    pub(super) async fn in_parallel(&self, work: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
-        let slot = async |_| {
-            let outcome = work().await;
+    /// Runs `--jobs` copies of a loop, which are numbered from 1. When one ends, the others finish their current command and end too.
+    pub(super) async fn in_parallel(&self, work: impl AsyncFn(u16) -> Result<(), Failure>) -> Result<(), Failure> {
+        let slot = async |slot| {
+            let outcome = work(slot).await;
             self.shutdown.drain();
             outcome
         };
-        join_all((0..self.args.slots()).map(slot)).await.into_iter().collect()
+        join_all((1..=self.args.slots()).map(slot)).await.into_iter().collect()
     }
 
     /// Writes one line to stderr, because stdout belongs to the command. A blocked reader does not stop the work.
     pub(super) fn log(&self, report: &Report) {
-        if self.json { logs::say(&report.json.to_string()) } else { warn(&report.text) }
+        log(self.json, report);
+    }
+
+    /// Logs a message about a run, a shard or an item.
+    pub(super) fn notice(&self, subject: &str, text: &str) {
+        self.log(&notice_report(subject, text));
     }
 }
 
+fn notice_report(subject: &str, text: &str) -> Report {
+    show::done(printable(&format!("{subject}: {text}")), json!({ "subject": subject, "notice": text }))
+}
+
+fn log(json: bool, report: &Report) {
+    if json { logs::say(&report.json.to_string()) } else { warn(&report.text) }
+}
+
 pub(super) fn warn(text: &str) {
-    logs::say(&format!("gossipctl: {text}"));
+    let erase = if HAS_PROGRESS_LINE.load(Ordering::Relaxed) { ERASE_LINE } else { "" };
+    logs::say(&format!("{erase}gossipctl: {text}"));
 }
 
 /// The delay after this many failures in a row: `first`, doubled each time, up to 30 s.

@@ -12,10 +12,12 @@ use super::context::Context;
 use super::health::is_same_failure;
 use super::items::Items;
 use super::lease::{Abort, ShardLease, output_failed};
-use super::runner::{Finished, Runner, Status};
+use super::persistent;
+use super::runner::{Finished, Runner, Status, Task};
+use super::template::Template;
 use crate::failure::Failure;
+use crate::results::Origin;
 use crate::show::{self, printable};
-use crate::work::messages::Invocation;
 use crate::work::worker::backoff;
 use crate::work::{environment, supervisor};
 
@@ -36,6 +38,8 @@ pub(super) enum BatchResult {
 enum Attempt {
     Succeeded,
     Failed(Cause, Vec<String>),
+    /// The command says that another try would not help.
+    Rejected(Cause, Vec<String>),
     Interrupted,
 }
 
@@ -77,6 +81,9 @@ impl BatchRun<'_, '_> {
             let failure = match self.attempt(part).await? {
                 Attempt::Succeeded => return Ok(BatchResult::Done),
                 Attempt::Interrupted => return Ok(BatchResult::Interrupted(part.start)),
+                Attempt::Rejected(cause, stderr) => {
+                    return Ok(BatchResult::Failed(part.start, self.failure(part, tries, cause, stderr)));
+                }
                 Attempt::Failed(cause, stderr) => self.failure(part, tries, cause, stderr),
             };
             if tries >= limit {
@@ -104,6 +111,9 @@ impl BatchRun<'_, '_> {
             let failure = match self.attempt(&item).await? {
                 Attempt::Succeeded => return Ok(BatchResult::Done),
                 Attempt::Interrupted => return Ok(BatchResult::Interrupted(position)),
+                Attempt::Rejected(cause, stderr) => {
+                    return Ok(BatchResult::Failed(position, self.failure(&item, tries, cause, stderr)));
+                }
                 Attempt::Failed(cause, stderr) => self.failure(&item, tries, cause, stderr),
             };
             let started = *started_at_failure.get_or_insert(cx.health.started());
@@ -145,6 +155,9 @@ impl BatchRun<'_, '_> {
     /// Runs the command once, and writes its output.
     async fn attempt(&mut self, part: &Range<u64>) -> Result<Attempt, Abort> {
         let cx = self.cx;
+        if !self.wait_for_rate_limit(part).await? {
+            return Ok(Attempt::Interrupted);
+        }
         let shared = if self.is_exclusive { None } else { Some(cx.running.read().await) };
         if self.lease.checkpoint_due(part).is_some_and(|due| due <= Instant::now()) {
             self.lease.save_running(part).await?;
@@ -152,21 +165,26 @@ impl BatchRun<'_, '_> {
         if cx.worker.shutdown.is_stopping() || self.lease.guard.check().is_err() {
             return Ok(Attempt::Interrupted);
         }
-        let variables = environment::of_lease(self.lease.guard, self.lease.fence);
-        let invocation = match cx.template.expand(self.items, part, variables) {
-            Ok(invocation) => invocation,
+        let task = match self.task(part) {
+            Ok(task) => task,
             Err(message) => return Ok(Attempt::Failed(Cause::NotStarted(message), Vec::new())),
         };
         let command = cx.health.record_start();
-        let (finished, saved) = self.run_and_checkpoint(part, invocation).await;
+        let items = self.items;
+        let name = || items.name(part);
+        let run = self.runner.run(cx, self.lease.guard, &name, task);
+        let (finished, saved) = with_checkpoint(self.lease, part, run).await;
         drop(shared);
         let Finished { status, stdout, mut stderr } =
             finished.map_err(|error| Abort::Fatal(supervisor::failed(error)))?;
+        let is_final =
+            |cause: &Cause| cx.worker.args.no_retry.iter().any(|code| *cause == Cause::ExitCode((*code).into()));
         let attempt = match status {
             Status::Succeeded => Attempt::Succeeded,
             Status::Interrupted => Attempt::Interrupted,
-            Status::Failed(cause) => Attempt::Failed(cause, stderr.last_lines()),
-            Status::CannotStart(message) if cx.template.has_variable_program() => {
+            Status::Failed(cause) if !is_final(&cause) => Attempt::Failed(cause, stderr.last_lines()),
+            Status::Failed(cause) | Status::Rejected(cause) => Attempt::Rejected(cause, stderr.last_lines()),
+            Status::CannotStart(message) if cx.template.as_ref().is_some_and(Template::has_variable_program) => {
                 Attempt::Failed(Cause::NotStarted(message), Vec::new())
             }
             Status::CannotStart(message) => {
@@ -175,7 +193,8 @@ impl BatchRun<'_, '_> {
             }
         };
         let has_succeeded = matches!(attempt, Attempt::Succeeded);
-        if let Err(error) = cx.output.write(stdout, stderr, has_succeeded).await {
+        let origin = Origin { items: part.clone(), fence: self.lease.fence };
+        if let Err(error) = cx.output.write(stdout, stderr, has_succeeded.then_some(origin)).await {
             self.lease.stop_at(part.start).await?;
             return Err(output_failed(error));
         }
@@ -185,18 +204,48 @@ impl BatchRun<'_, '_> {
         saved.map(|()| attempt)
     }
 
-    /// If the command outlasts the checkpoint interval, the items before it are saved while it runs.
-    async fn run_and_checkpoint(
-        &mut self,
-        part: &Range<u64>,
-        invocation: Invocation,
-    ) -> (std::io::Result<Finished>, Result<(), Abort>) {
-        let mut run = pin!(self.runner.run(self.cx.worker, self.lease.guard, invocation));
-        let Some(due) = self.lease.checkpoint_due(part) else { return (run.await, Ok(())) };
-        tokio::select! {
-            biased;
-            finished = &mut run => (finished, Ok(())),
-            () = sleep_until(due) => tokio::join!(run, self.lease.save_running(part)),
+    /// Returns `false` if the worker stops or loses the lease first.
+    async fn wait_for_rate_limit(&mut self, part: &Range<u64>) -> Result<bool, Abort> {
+        let (cx, guard) = (self.cx, self.lease.guard);
+        let Some(limit) = &cx.rate_limit else { return Ok(true) };
+        let wait = async {
+            tokio::select! {
+                allowed = cx.worker.shutdown.unless_stopping(limit.wait()) => allowed,
+                _ = guard.lost() => None,
+            }
+        };
+        let (allowed, saved) = with_checkpoint(self.lease, part, wait).await;
+        saved?;
+        if let Some(Err(failure)) = allowed {
+            self.lease.stop_at(part.start).await?;
+            return Err(Abort::Fatal(failure));
         }
+        Ok(allowed.is_some())
+    }
+
+    fn task(&self, part: &Range<u64>) -> Result<Task, String> {
+        let ShardLease { guard, fence, .. } = *self.lease;
+        let Some(template) = &self.cx.template else {
+            let id = self.cx.health.started() + 1;
+            return Ok(Task::Ask { id, line: persistent::request(id, self.items, part, guard, fence) });
+        };
+        let mut variables = environment::of_lease(guard, fence);
+        variables.push(environment::of_slot(self.runner.slot));
+        template.expand(self.items, part, variables).map(Task::Run)
+    }
+}
+
+/// If `future` outlasts the checkpoint interval, the items before `part` are saved while it runs.
+async fn with_checkpoint<T>(
+    lease: &mut ShardLease<'_>,
+    part: &Range<u64>,
+    future: impl Future<Output = T>,
+) -> (T, Result<(), Abort>) {
+    let mut future = pin!(future);
+    let Some(due) = lease.checkpoint_due(part) else { return (future.await, Ok(())) };
+    tokio::select! {
+        biased;
+        output = &mut future => (output, Ok(())),
+        () = sleep_until(due) => tokio::join!(future, lease.save_running(part)),
     }
 }

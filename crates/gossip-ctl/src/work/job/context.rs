@@ -5,9 +5,12 @@ use tokio::sync::RwLock;
 
 use super::health::Health;
 use super::output::Output;
+use super::persistent;
+use super::rate::RateLimit;
 use super::template::Template;
 use crate::failure::Failure;
 use crate::job::sequence::Sequence;
+use crate::results::ResultWriter;
 use crate::work::supervisor;
 use crate::work::worker::Worker;
 
@@ -19,30 +22,44 @@ pub(super) struct Context<'a> {
     pub(super) job: Job,
     /// The generator of computed items. `None` if the job has a stored list.
     pub(super) sequence: Option<Sequence>,
-    pub(super) template: Template,
+    /// `None` with `--persistent`.
+    pub(super) template: Option<Template>,
     pub(super) batch: u64,
     pub(super) tries: u32,
     /// Identifies this process. Worker names may be reused after a crash.
     pub(super) process: u64,
     pub(super) output: Output,
+    pub(super) rate_limit: Option<RateLimit>,
     pub(super) health: Health,
     /// Each command takes this lock in shared mode. An item suspected of crashing its worker takes it exclusively.
     pub(super) running: RwLock<()>,
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn new(worker: &'a Worker, job: Job) -> Result<Self, Failure> {
-        let batch = worker.args.batch.unwrap_or(1);
+    pub(super) async fn new(worker: &'a Worker, job: Job) -> Result<Self, Failure> {
+        let args = &worker.args;
+        let batch = args.batch.unwrap_or(1);
+        let template = if args.persistent {
+            persistent::validate(&args.command, batch).map(|()| None)
+        } else {
+            Template::new(&args.command, job.kind, batch).map(Some)
+        };
+        let template = template.map_err(Failure::Usage)?;
+        let results = match &args.results {
+            Some(folder) => Some(ResultWriter::create(&worker.client, worker.run(), folder).await?),
+            None => None,
+        };
         Ok(Context {
             worker,
             sequence: Sequence::of(&job).map_err(Failure::Internal)?,
-            template: Template::new(&worker.args.command, job.kind, batch).map_err(Failure::Usage)?,
+            template,
             job,
             batch,
             tries: worker.args.tries.unwrap_or(DEFAULT_TRIES),
             // The low bits of an op id are random.
             process: worker.client.op_id().get() as u64,
-            output: Output::new().map_err(supervisor::failed)?,
+            output: Output::new(args, results).map_err(supervisor::failed)?,
+            rate_limit: args.start_interval.map(RateLimit::new),
             health: Health::default(),
             running: RwLock::new(()),
         })

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::args::Lock;
 use crate::work::messages::{Deadline, Event};
+use crate::work::process_tree::{ProcessTree, Role};
 use crate::work::supervisor::Supervisor;
 use crate::work::{exec, process_tree};
 
@@ -51,9 +52,10 @@ pub(super) fn start(client: &Client, args: &Lock, fence: u64, deadline: Deadline
 pub(in crate::work) fn supervise(line: &[OsString]) -> io::Result<()> {
     let [settings, command @ ..] = line else { return Err(io::Error::other("no command")) };
     let settings: Settings = serde_json::from_slice(settings.as_encoded_bytes())?;
-    process_tree::supervise(async |mut monitor, mut events| {
-        if let Some((cause, expired)) = monitor.watch(spawn(&settings, command)?, settings.deadline).await {
-            events.send(&Event::Ended { cause, last_line: None, expired }).await;
+    process_tree::supervise(async |mut monitor| {
+        let mut tree = ProcessTree::new(spawn(&settings, command)?, Role::Holder);
+        if let Some(exit) = monitor.watch(&mut tree, settings.deadline).await {
+            monitor.events.send(&Event::Ended { exit, last_line: None }).await;
         }
         Ok(())
     })

@@ -1,0 +1,112 @@
+//! The messages of `work --persistent`: one JSON line to the command for each batch, and one back.
+
+use std::ffi::OsString;
+use std::ops::Range;
+
+use gossip_client::LeaseGuard;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::items::Items;
+use crate::job::sequence::Sequence;
+use crate::work::environment::{self, Variables};
+use crate::work::messages::Invocation;
+use crate::work::worker::Worker;
+
+/// A request lists its items, so their number is limited.
+const MAX_BATCH: u64 = 100_000;
+
+/// The length limit of an answer, in bytes.
+pub(super) const MAX_ANSWER: usize = 256 << 20;
+
+#[derive(Serialize)]
+struct Request<'a> {
+    id: u64,
+    shard: &'a str,
+    fence: Option<u64>,
+    /// `None` for an item that is not UTF-8.
+    items: Vec<Option<&'a str>>,
+    /// The bytes of all items, if any of them is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hex: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fields: Option<Vec<Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<String>,
+}
+
+/// Unknown keys are rejected, because a misspelled `output` would lose results.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Answer {
+    id: u64,
+    pub(super) ok: bool,
+    /// It takes the place of a command's stdout.
+    pub(super) output: Option<String>,
+    pub(super) error: Option<String>,
+    pub(super) retry: Option<bool>,
+}
+
+pub(super) fn validate(command: &[OsString], batch: u64) -> Result<(), String> {
+    if let Some(word) = command.iter().find(|word| ["{}", "{from}", "{to}", "{%}"].iter().any(|other| word == other)) {
+        return Err(format!(
+            "with --persistent, {} is not replaced. The command reads its items from stdin, and its slot from GOSSIP_SLOT",
+            word.display()
+        ));
+    }
+    if batch > MAX_BATCH { Err(format!("with --persistent, --batch can be at most {MAX_BATCH}")) } else { Ok(()) }
+}
+
+pub(super) fn invocation(worker: &Worker, slot: u16) -> Invocation {
+    let mut variables: Variables = vec![
+        ("GOSSIP_RUN".into(), Some(worker.run().into())),
+        ("GOSSIP_WORKER".into(), Some(worker.name.as_str().into())),
+        environment::of_slot(slot),
+    ];
+    // These change with each request, and must not be inherited from an outer command.
+    variables.extend(["SHARD", "FENCE", "ITEM", "FROM", "TO"].map(|name| (format!("GOSSIP_{name}"), None)));
+    Invocation { command: worker.args.command.clone(), variables }
+}
+
+/// The line that asks for the items at `positions`.
+pub(super) fn request(
+    id: u64,
+    items: &Items,
+    positions: &Range<u64>,
+    guard: &LeaseGuard,
+    fence: Option<u64>,
+) -> String {
+    let values: Vec<_> = positions.clone().map(|position| items.value(position)).collect();
+    let texts: Vec<_> = values.iter().map(|value| value.to_str()).collect();
+    let sequence: Option<Sequence> = if let Items::Sequence(sequence) = items { Some(*sequence) } else { None };
+    let request = Request {
+        id,
+        shard: &guard.lease().shard,
+        fence,
+        hex: texts.contains(&None).then(|| values.iter().map(|value| hex::encode(value.as_encoded_bytes())).collect()),
+        items: texts,
+        fields: positions.clone().map(|position| items.fields(position)).collect(),
+        from: sequence.map(|sequence| sequence.value(positions.start)),
+        to: sequence.map(|sequence| sequence.value(positions.end)),
+    };
+    serde_json::to_string(&request).expect("a request is always serializable") + "\n"
+}
+
+/// Parses the answer to the request `id`.
+pub(super) fn answer(line: &str, id: u64, needs_output: bool) -> Result<Answer, String> {
+    if line.len() > MAX_ANSWER {
+        return Err(format!("it is longer than {} MiB", MAX_ANSWER >> 20));
+    }
+    let start = || line.trim_end().chars().take(200).collect::<String>();
+    let answer: Answer = serde_json::from_str(line).map_err(|error| format!("{error}: {}", start()))?;
+    match answer {
+        _ if answer.id != id => Err(format!("its id is {}, but the request's is {id}", answer.id)),
+        Answer { ok: true, error: Some(_), .. } => Err("it has an `error`, but `ok` is true".into()),
+        Answer { ok: true, output: None, .. } if needs_output => {
+            Err("it has no `output`, which --results needs".into())
+        }
+        answer => Ok(answer),
+    }
+}

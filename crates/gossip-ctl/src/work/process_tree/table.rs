@@ -1,0 +1,91 @@
+//! Reads the kernel's table of processes.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+
+use nix::unistd::Pid;
+
+#[derive(Debug)]
+pub(in crate::work) struct Process {
+    pub(super) pid: Pid,
+    name: String,
+    state: char,
+    parent: Pid,
+    group: i32,
+    session: i32,
+    /// The process group that its terminal's input goes to. Negative without a terminal.
+    foreground: i32,
+}
+
+impl Process {
+    pub(in crate::work) fn read(pid: Pid) -> Option<Process> {
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+        // `PID (NAME) STATE PARENT GROUP SESSION TERMINAL FOREGROUND …`, where the name may contain any byte.
+        let stat = String::from_utf8_lossy(&stat);
+        let (name, fields) = stat.split_once(" (")?.1.rsplit_once(") ")?;
+        let fields: Vec<_> = fields.splitn(7, ' ').collect();
+        let number = |index: usize| fields.get(index)?.parse().ok();
+        Some(Process {
+            pid,
+            name: name.into(),
+            state: fields.first()?.chars().next()?,
+            parent: Pid::from_raw(number(1)?),
+            group: number(2)?,
+            session: number(3)?,
+            foreground: number(5)?,
+        })
+    }
+
+    pub(super) fn has_terminal(&self) -> bool {
+        self.foreground >= 0
+    }
+
+    pub(in crate::work) fn is_in_foreground(&self) -> bool {
+        self.foreground == self.group
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.state == 'T'
+    }
+
+    /// Whether it has detached on purpose: it has left our session, and cannot add to the command's output. A zombie does not
+    /// count, because it may have a child that has not been seen yet.
+    pub(super) fn is_daemon(&self) -> bool {
+        let stdout = |pid: Pid| std::fs::read_link(format!("/proc/{pid}/fd/1")).ok();
+        let shares_stdout =
+            || stdout(self.pid).is_some_and(|file| file != Path::new("/dev/null") && stdout(Pid::this()) == Some(file));
+        let has_left = Process::read(Pid::this()).is_some_and(|this| this.session != self.session);
+        self.state != 'Z' && has_left && !shares_stdout()
+    }
+}
+
+impl fmt::Display for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (process {})", self.name, self.pid)
+    }
+}
+
+fn all() -> Vec<Process> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| Process::read(Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))).collect()
+}
+
+/// The children of this process.
+pub(super) fn children() -> Vec<Process> {
+    let this = Pid::this();
+    all().into_iter().filter(|process| process.parent == this).collect()
+}
+
+/// The descendants of this process. Each comes after its parent.
+pub(super) fn descendants() -> Vec<Process> {
+    let mut others = all();
+    let mut parents = BTreeSet::from([Pid::this()]);
+    let mut found = Vec::new();
+    while !parents.is_empty() {
+        let generation: Vec<_> = others.extract_if(.., |process| parents.contains(&process.parent)).collect();
+        parents = generation.iter().map(|process| process.pid).collect();
+        found.extend(generation);
+    }
+    found
+}
