@@ -45,22 +45,32 @@ CONTROL
     dpkg-deb --root-owner-group -Zxz -z3 --build "$root" "$out/gossip-rs_${version}_$architecture.deb"
 }
 
-# pack_wheel TREE ARCHITECTURE
+# pack_wheels TREE ARCHITECTURE
+pack_wheels() {
+    local package=$work/wheel-gossip-rs-$2/gossip_rs
+    pack_wheel "$1" "$2" gossip-scan 'Finds leaked secrets in files, buckets and git history' '' gossip-scan
+    install -D --mode=644 --target-directory="$package" crates/gossip-ctl/python/gossip_rs/{*.py,py.typed}
+    pack_wheel "$1" "$2" gossip-rs 'Runs a function or a command for every item of a job, on many machines' '>=3.9' \
+        gossipctl gossip-worker
+}
+
+# pack_wheel TREE ARCHITECTURE NAME SUMMARY PYTHON_VERSIONS PROGRAM...
 pack_wheel() {
-    local root=$work/wheel-$2
-    local info=$root/gossip_scan-$version.dist-info
-    install -D "$1/bin/gossip-scan" "$root/gossip_scan-$version.data/scripts/gossip-scan"
-    install -D --mode=644 --target-directory="$info/licenses" "$1"/share/doc/gossip-rs/{LICENSE,THIRD-PARTY-LICENSES}
-    cat >"$info/METADATA" <<METADATA
+    local root=$work/wheel-$3-$2 program
+    local base=$root/${3//-/_}-$version
+    for program in "${@:6}"; do install -D "$1/bin/$program" "$base.data/scripts/$program"; done
+    install -D --mode=644 --target-directory="$base.dist-info/licenses" "$1"/share/doc/gossip-rs/{LICENSE,THIRD-PARTY-LICENSES}
+    cat >"$base.dist-info/METADATA" <<METADATA
 Metadata-Version: 2.4
-Name: gossip-scan
+Name: $3
 Version: $version
-Summary: Finds leaked secrets in files, buckets and git history
+Summary: $4
 License-Expression: Apache-2.0
 License-File: LICENSE
 License-File: THIRD-PARTY-LICENSES
 METADATA
-    cat >"$info/WHEEL" <<WHEEL
+    [[ -z $5 ]] || echo "Requires-Python: $5" >>"$base.dist-info/METADATA"
+    cat >"$base.dist-info/WHEEL" <<WHEEL
 Wheel-Version: 1.0
 Generator: gossip-rs
 Root-Is-Purelib: false

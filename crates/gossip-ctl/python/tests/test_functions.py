@@ -1,0 +1,144 @@
+"""What a worker function gets, and when its items count as done."""
+
+import ctypes
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import gossip_rs
+
+
+def append(name: str, line: object) -> None:
+    with open(name, "a") as file:
+        print(line, file=file)
+
+
+def lines(name: str) -> list[str]:
+    return Path(name).read_text().splitlines()
+
+
+def test_setup_runs_once_per_process_and_results_keep_their_order() -> None:
+    paths = [Path(f"photos/{number}.jpg") for number in range(500)]
+    job = gossip_rs.Job.create("embed", items=paths, results="out")
+
+    def load_model() -> str:
+        append("loads", os.environ["GOSSIP_SLOT"])
+        return "model"
+
+    @job.worker(batch=16, processes=3, setup=load_model)
+    def embed(model: str, batch: list[str]) -> list[dict[str, Any]]:
+        for descriptor in (1, 2):
+            os.write(descriptor, b'{"id":1,"ok":false}\n')
+        assert os.read(0, 1) == b"" and gossip_rs.current_task().fence
+        return [{"path": path, "by": [model, 1]} for path in batch]
+
+    embed.run()
+    assert gossip_rs.Job("embed", results="out").results() == [{"path": str(p), "by": ["model", 1]} for p in paths]
+    assert len(lines("loads")) == len(set(lines("loads"))) and set(lines("loads")) <= {"1", "2", "3"}
+
+
+@pytest.mark.parametrize(
+    "items",
+    [
+        ["a b", " ", "-n", "{}", "ä\u2028", os.fsdecode(b"m\xfcller"), "a b"],
+        range(-2, 3),
+        ["two\nlines", "", "\ufeff\0"],
+        [{"b": 2**70, "a": [0.1, None]}, 7, None],
+    ],
+    ids=["names", "range", "texts", "values"],
+)
+def test_items_arrive_unchanged(items: Any) -> None:
+    job = gossip_rs.Job.create("copy", items=items, results="out")
+    job.worker()(repr).run()
+    assert job.results() == [repr(item) for item in items]
+
+
+def test_unsuitable_items_are_rejected() -> None:
+    for items in ("abc", {"a", "b"}, [object()]):
+        with pytest.raises(TypeError):
+            gossip_rs.Job.create("job", items=items)
+    with pytest.raises(ValueError, match="no items"):
+        gossip_rs.Job.create("job", items=[])
+    gossip_rs.Job.create("job", items=["a"])
+    with pytest.raises(gossip_rs.Error, match="different items"):
+        gossip_rs.Job.create("job", items=["b"])
+
+
+def test_an_item_is_done_only_if_its_function_returns() -> None:
+    job = gossip_rs.Job.create("job", items=range(8), results="out")
+
+    @job.worker(batch=4, tries=1)
+    def double(batch: list[int]) -> Iterator[int]:
+        for item in batch:
+            if not Path("fixed").exists():
+                if item == 1:
+                    raise ValueError("no good \udcfc")
+                if item == 2:
+                    sys.exit(0)
+                if item == 3:
+                    os.kill(os.getpid(), signal.SIGKILL)
+                if item == 5:
+                    continue
+            yield 2 * item
+
+    with pytest.raises(gossip_rs.Incomplete, match="4 failed, first '1': ValueError: no good"):
+        double.run()
+    failed = job.failed()
+    assert [entry["item"] for entry in failed] == ["1", "2", "3", "5"]
+    assert failed[2]["signal"] == "SIGKILL" and "0 results for 1 items" in failed[3]["stderr"][-1]
+    with pytest.raises(gossip_rs.Incomplete, match="no result for 4 of 8"):
+        job.results()
+
+    Path("fixed").touch()
+    job.retry()
+    double.run()
+    assert job.results() == [2 * item for item in range(8)]
+
+
+def test_no_retry_sets_an_item_aside_at_once() -> None:
+    job = gossip_rs.Job.create("job", items=["bad", "good"], results="out")
+
+    @job.worker()
+    async def check(item: str) -> str:
+        append("tries", item)
+        if item == "bad":
+            raise gossip_rs.NoRetry
+        return item
+
+    with pytest.raises(gossip_rs.Incomplete):
+        check.run()
+    assert sorted(lines("tries")) == ["bad", "good"]
+    subprocess.run(["gossipctl", "run", "skip", "job"], check=True)
+    assert job.results() == [None, "good"]
+
+
+def test_a_failing_setup_blames_no_item() -> None:
+    job = gossip_rs.Job.create("job", items=range(3))
+    with pytest.raises(gossip_rs.Error, match="No such file or directory: 'model'"):
+        job.worker(setup=lambda: Path("model").read_text(), processes=2, tries=1)(print).run()
+    assert job.failed() == []
+
+
+def test_run_raises_if_items_were_done_without_storing_their_results() -> None:
+    gossip_rs.Job.create("job", items=range(3)).worker()(str).run()
+    with pytest.raises(gossip_rs.Incomplete, match="not stored"):
+        gossip_rs.Job("job", results="out").worker()(str).run()
+
+
+def test_a_held_gil_does_not_lose_the_lease() -> None:
+    job = gossip_rs.Job.create("job", items=["a"])
+
+    @job.worker(lease=4)
+    def hold(item: str) -> None:
+        append("tries", item)
+        # Unlike CDLL, PyDLL keeps the GIL during the call.
+        ctypes.PyDLL(None).sleep(5)
+
+    hold.run()
+    assert lines("tries") == ["a"]
