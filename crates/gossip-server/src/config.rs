@@ -51,7 +51,7 @@ pub struct Cli {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a single node with a temporary data folder, and print example commands
+    /// Start a single node without any set-up, and print example commands
     Dev {
         /// The address to listen on; port 0 picks a free one
         #[arg(long, env = "GOSSIP_LISTEN", default_value = DEFAULT_ENDPOINT, value_parser = listen_address)]
@@ -59,6 +59,9 @@ pub enum Command {
         /// The address of the status page; a free port is used if this one is taken
         #[arg(long, env = "GOSSIP_HTTP_LISTEN", default_value = "127.0.0.1:7080", value_parser = listen_address)]
         http_listen: SocketAddr,
+        /// Keep the data in this folder, instead of a temporary one
+        #[arg(long, value_name = "DIR")]
+        data: Option<PathBuf>,
     },
     /// Write a backup from a stopped node's data folder
     Export {

@@ -1,7 +1,8 @@
-//! `gossip-worker dev`: a single node with a temporary data folder, for experiments.
+//! `gossip-worker dev`: a single node that needs no set-up, for experiments.
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::sync::Arc;
 
 use gossip_common::DEFAULT_ENDPOINT;
@@ -10,11 +11,11 @@ use crate::config::{HttpListen, LogFormat, NodeArgs, reachable};
 use crate::node::{self, Exit};
 use crate::telemetry;
 
-/// Runs the node until it is stopped, and then deletes its folder.
+/// Runs the node until it is stopped. Without `data`, it uses a temporary folder and deletes it at the end.
 ///
 /// # Errors
 /// The node could not start, or failed.
-pub fn run(listen: SocketAddr, http_listen: SocketAddr) -> Result<(), Exit> {
+pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>) -> Result<(), Exit> {
     // The cluster id depends on the port, so port 0 must be resolved before the node starts. The socket stays open
     // until the status page has its own port.
     let (reservation, listen) = bind(listen).map_err(|e| cannot_listen("--listen", listen, &e))?;
@@ -22,11 +23,18 @@ pub fn run(listen: SocketAddr, http_listen: SocketAddr) -> Result<(), Exit> {
         .or_else(|_| bind(SocketAddr::new(http_listen.ip(), 0)))
         .map_err(|e| cannot_listen("--http-listen", http_listen, &e))?;
     drop(reservation);
-    let folder = tempfile::Builder::new().prefix("gossip-dev-").tempdir();
-    let folder = folder.map_err(|e| Exit::Config(format!("cannot create a temporary folder: {e}")))?;
-    let data = folder.path().display().to_string();
+    let temporary;
+    let (folder, lifetime) = match data {
+        Some(folder) => (folder, ""),
+        None => {
+            let created = tempfile::Builder::new().prefix("gossip-dev-").tempdir();
+            temporary = created.map_err(|e| Exit::Config(format!("cannot create a temporary folder: {e}")))?;
+            (temporary.path(), " until you press Ctrl-C. To keep it, use --data DIR")
+        }
+    };
+    let data = format!("{}{lifetime}", folder.display());
     // Bypass clap, because the environment may contain settings for a real node.
-    let flags = NodeArgs::alone("dev", listen, folder.path());
+    let flags = NodeArgs::alone("dev", listen, folder);
     let mut settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
     settings.http = Some(HttpListen::Socket(Arc::new(http_socket)));
     telemetry::start_logs("warn", LogFormat::Text).map_err(|e| Exit::Config(e.to_string()))?;
@@ -56,15 +64,13 @@ fn welcome(serving: SocketAddr, status_page: SocketAddr, data: &str) -> String {
         endpoint => format!("  export GOSSIP_ENDPOINTS={endpoint}\n"),
     };
     format!(
-        "A node serves at {serving}; its data is in {data} until you press Ctrl-C.
+        "A node serves at {serving}; its data is in {data}.
 The status page is at http://{status_page}/
 
-In another terminal:
-{export}  gossipctl status
-  gossipctl run create demo
-  gossipctl shard register demo a:..m b:m.. --start
-  gossipctl claim demo --worker me --lease 30s
-  gossipctl shard list demo
+In another terminal, run a command for each item of a job:
+{export}  gossipctl run create demo --ids 1..21
+  gossipctl work demo -j 4 -- echo item {{}}
+  gossipctl run progress demo
 "
     )
 }
