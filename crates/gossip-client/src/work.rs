@@ -17,7 +17,7 @@ use crate::backlog::Backlog;
 use crate::client::Client;
 use crate::error::Error;
 use crate::guard::{Finish, LeaseGuard, LeaseOptions, Lost};
-use crate::types::{Cursor, Range};
+use crate::types::{Consistency, Cursor, Range};
 
 /// Any error from the closure of [`Client::work`]. Create it with `?`, or from a string with `.into()`.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -43,6 +43,9 @@ pub struct Worked {
 /// The pause after a release, which gives other workers a chance to claim the shard.
 const AFTER_RELEASE: Duration = Duration::from_secs(1);
 
+/// The metadata of a job starts with this text.
+const JOB_PREFIX: &[u8] = br#"{"gossip_job":"#;
+
 impl Client {
     /// Calls `each` with one claimed shard after another, until the run has ended. It renews the lease while `each` runs.
     ///
@@ -57,7 +60,7 @@ impl Client {
     /// describes how a worker waits.
     ///
     /// # Errors
-    /// As for [`LeaseGuard::next`].
+    /// As for [`LeaseGuard::next`], and `WRONG_RUN_KIND` for a job, whose items only `gossipctl work` can run.
     pub async fn work<F, W>(&self, run: &str, worker: &str, each: F) -> Result<Worked, Error>
     where
         F: Fn(Shard) -> W,
@@ -69,7 +72,7 @@ impl Client {
     /// Like [`Client::work`], with custom lease options.
     ///
     /// # Errors
-    /// As for [`LeaseGuard::next`].
+    /// As for [`Client::work`].
     pub async fn work_with<F, W>(
         &self,
         run: &str,
@@ -82,7 +85,27 @@ impl Client {
         W: Future<Output = Result<(), Failure>>,
     {
         let mut worked = Worked::default();
+        let mut is_checked = false;
         while let Some(guard) = LeaseGuard::next(self, run, worker, options).await? {
+            // The check follows the first claim, which waits through outages.
+            if !is_checked {
+                match self.refuse_job(run).await {
+                    Ok(()) => is_checked = true,
+                    Err(error) => {
+                        // If the release fails, the lease is left to expire.
+                        let _ = guard.release().await;
+                        if !error.is_passing() {
+                            return Err(error);
+                        }
+                        sleep(AFTER_RELEASE).await;
+                        continue;
+                    }
+                }
+                // The check may have outlasted the lease.
+                if guard.check().is_err() {
+                    continue;
+                }
+            }
             let shard = Shard { guard: Arc::new(guard) };
             let count = match shard.work(&each).await? {
                 End::Completed => &mut worked.completed,
@@ -92,6 +115,13 @@ impl Client {
             *count += 1;
         }
         Ok(worked)
+    }
+
+    async fn refuse_job(&self, run: &str) -> Result<(), Error> {
+        if !self.get_run(run, Consistency::Linearizable).await?.value.metadata.starts_with(JOB_PREFIX) {
+            return Ok(());
+        }
+        Err(Error::own("WRONG_RUN_KIND", true, format!("{run} is a job: run its items with `gossipctl work`")))
     }
 }
 

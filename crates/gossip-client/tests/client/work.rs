@@ -11,7 +11,7 @@ fn client(node: &Node) -> Client {
 
 #[tokio::test]
 async fn each_shard_is_completed_parked_or_released() {
-    let node = Node::start([vec![Reply::Good; 8], vec![refuse("RUN_ENDED")]].concat()).await;
+    let node = Node::start([vec![Reply::Good; 9], vec![refuse("RUN_ENDED")]].concat()).await;
     let turn = AtomicU32::new(0);
     let work = |shard: gossip_client::Shard| {
         let turn = turn.fetch_add(1, Ordering::Relaxed);
@@ -26,19 +26,20 @@ async fn each_shard_is_completed_parked_or_released() {
     };
     let worked = client(&node).work("r", "w", work).await.unwrap();
     assert_eq!((worked.completed, worked.parked, worked.left), (1, 2, 1));
-    let asked = ["claim", "complete", "claim", "park", "claim", "park", "claim", "release", "claim"];
+    let asked = ["claim", "get_run", "complete", "claim", "park", "claim", "park", "claim", "release", "claim"];
     assert_eq!(node.methods(), asked);
 }
 
 #[tokio::test]
 async fn an_outage_parks_nothing() {
-    let node = Node::start(vec![Reply::Good, refuse("READ_UNCONFIRMED"), Reply::Good, refuse("RUN_ENDED")]).await;
+    let node =
+        Node::start(vec![Reply::Good, Reply::Good, refuse("READ_UNCONFIRMED"), Reply::Good, refuse("RUN_ENDED")]).await;
     let single = Options { retries: 0, ..Options::default() };
     let client = Client::lazy(vec![node.address.clone()], single).unwrap();
     let work = |shard: gossip_client::Shard| async move { Ok(shard.checkpoint("k").await?) };
     let worked = client.work("r", "w", work).await.unwrap();
     assert_eq!((worked.left, worked.parked), (1, 0));
-    assert_eq!(node.methods(), ["claim", "checkpoint", "release", "claim"]);
+    assert_eq!(node.methods(), ["claim", "get_run", "checkpoint", "release", "claim"]);
 }
 
 #[tokio::test]
