@@ -13,6 +13,16 @@ pub fn count(value: u64, noun: &str) -> String {
     format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
 }
 
+/// Shortens text to at most `max_bytes`, and ends it with `…` if anything is missing.
+pub fn shortened(text: &str, max_bytes: usize) -> String {
+    const MORE: &str = "…";
+    if text.len() <= max_bytes {
+        return text.into();
+    }
+    let end = (0..=max_bytes.saturating_sub(MORE.len())).rfind(|end| text.is_char_boundary(*end));
+    format!("{}{MORE}", &text[..end.unwrap_or(0)])
+}
+
 /// Uses the shortest unit of time in which at least one item completes. `suffixes` are the labels for a second, a
 /// minute and an hour.
 pub fn rate(per_second: f64, suffixes: [&str; 3]) -> String {

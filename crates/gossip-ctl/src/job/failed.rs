@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use gossip_client::{Client, Consistency, Error, RunStatus, ShardInfo, ShardStatus};
+use gossip_client::{Client, Consistency, Error, RunStatus, ShardInfo, ShardStatus, ShardSummary};
 use gossip_common::format::count;
-use gossip_common::job::{Cause, ItemFailure, Job};
+use gossip_common::job::{Cause, Causes, ItemFailure, Job, item_numbers};
 use serde_json::{Value, json};
 
-use super::unsplit::Unsplit;
+use super::progress::{cause_json, cause_table, items_of, not_run, table_with_long_names};
 use crate::args::Selection;
 use crate::failure::Failure;
 use crate::show::{self, Report, printable};
@@ -19,35 +19,50 @@ const CONCURRENCY: usize = 32;
 
 struct Entry {
     shard: ShardInfo,
-    /// `None` if the shard was parked by hand or by another kind of worker.
+    /// The item as text, the numbers of several items, or the shard's name if the run is not a job.
+    name: String,
+    /// `None` if the shard was parked by hand, or parked or completed by another kind of worker.
     failure: Option<ItemFailure>,
-    /// The number of items that this entry represents; 1 if the run is not a job.
-    items: u64,
+    /// The positions of the items; `0..1` if the run is not a job.
+    positions: Range<u64>,
+    /// Another kind of worker has completed the shard, so it cannot be retried or skipped.
+    is_not_run: bool,
 }
 
 impl Entry {
-    /// A shard has one entry, unless a quota kept its failed items from being split off.
-    fn all(job: Option<&Job>, shard: ShardInfo) -> Vec<Entry> {
-        let remaining = job.and_then(|job| super::remaining(job, &shard));
-        match remaining.map(|remaining| Unsplit::of(shard.cursor.as_ref(), remaining)) {
-            Some(Unsplit { failed, todo }) if todo.is_empty() && !failed.is_empty() => {
-                let entry = |(items, failure): (Range<u64>, _)| Entry {
-                    shard: ShardInfo { cursor: None, ..shard.clone() },
-                    failure: Some(failure),
-                    items: items.end.saturating_sub(items.start),
-                };
-                failed.into_iter().map(entry).collect()
-            }
-            unsplit => vec![Entry {
-                failure: job.and_then(|_| super::state(shard.cursor.as_ref()).failure),
-                items: unsplit.map_or(1, |unsplit| unsplit.count()),
-                shard,
-            }],
+    /// A parked shard has one entry, unless a quota kept its failed items from being split off.
+    fn all(job: Option<&Job>, mut summary: ShardSummary) -> Vec<Entry> {
+        let is_not_run = summary.shard.status == ShardStatus::Done && !summary.skipped;
+        let items = job.map(|job| items_of(job, &summary));
+        summary.shard.cursor = None;
+        let shard = summary.shard;
+        let mut failures = items.as_ref().map(|items| items.failures()).unwrap_or_default();
+        if failures.is_empty() && !is_not_run {
+            // A split by hand can leave a job's shard without items.
+            let positions = 0..u64::from(job.is_none());
+            return vec![Entry { name: shard.shard.clone(), shard, failure: None, positions, is_not_run }];
         }
+        failures.iter_mut().for_each(|(_, failure)| *failure = failure.filter(|_| !is_not_run));
+        let entry = |(positions, failure): (Range<u64>, Option<&ItemFailure>)| Entry {
+            name: match failure {
+                Some(failure) => failure.item.clone(),
+                None if is_not_run => item_numbers(&positions),
+                None => shard.shard.clone(),
+            },
+            shard: shard.clone(),
+            failure: failure.cloned(),
+            positions,
+            is_not_run,
+        };
+        failures.into_iter().map(entry).collect()
     }
 
     fn name(&self) -> &str {
-        self.failure.as_ref().map_or(&self.shard.shard, |failure| &failure.item)
+        &self.name
+    }
+
+    fn items(&self) -> u64 {
+        self.positions.end - self.positions.start
     }
 
     fn is_named(&self, name: &str) -> bool {
@@ -59,6 +74,9 @@ impl Entry {
             Some(ItemFailure { worker, tries, cause, stderr, .. }) => {
                 [worker.clone(), tries.to_string(), cause.to_string(), stderr.join(" | ")]
             }
+            None if self.is_not_run => {
+                ["-", "-", "not run", "another kind of worker completed the shard"].map(String::from)
+            }
             None => ["-".into(), "-".into(), "parked".into(), self.shard.reason.clone()],
         };
         [self.name()].into_iter().chain(cells.iter().map(String::as_str)).map(printable).collect()
@@ -68,7 +86,8 @@ impl Entry {
         let failure = self.failure.as_ref();
         let cause = failure.map(|failure| &failure.cause);
         json!({
-            "item": self.name(), "items": self.items, "shard": self.shard.shard, "reason": self.shard.reason,
+            "item": self.name(), "items": self.items(), "shard": self.shard.shard, "reason": self.shard.reason,
+            "not_run": self.is_not_run,
             "worker": failure.map(|failure| &failure.worker), "tries": failure.map(|failure| failure.tries),
             "cause": cause.map(Cause::to_string), "stderr": failure.map(|failure| &failure.stderr),
             "exit_code": if let Some(Cause::ExitCode(code)) = cause { Some(code) } else { None },
@@ -97,10 +116,13 @@ async fn entries(
         RunStatus::Failed | RunStatus::Cancelled => ShardStatus::Cancelled,
         _ => ShardStatus::Parked,
     };
-    let shards = super::shards(client, run, Some(status), consistency).await?.value;
+    let mut shards = super::shards(client, run, Some(status), consistency).await?.value;
+    if job.is_some() && !skipped {
+        shards.extend(super::shards(client, run, Some(ShardStatus::Done), consistency).await?.value);
+    }
     let shards = shards.into_iter().filter(|summary| summary.skipped == skipped);
-    let mut entries: Vec<_> = shards.flat_map(|summary| Entry::all(job.as_ref(), summary.shard)).collect();
-    entries.retain(|entry| status != ShardStatus::Cancelled || entry.failure.is_some());
+    let mut entries: Vec<_> = shards.flat_map(|summary| Entry::all(job.as_ref(), summary)).collect();
+    entries.retain(|entry| entry.shard.status != ShardStatus::Cancelled || entry.failure.is_some());
     entries.sort_by(|a, b| a.shard.range.cmp(&b.shard.range));
     Ok((entries, if job.is_some() { "item" } else { "shard" }))
 }
@@ -112,11 +134,19 @@ pub(crate) async fn list(
     consistency: Consistency,
 ) -> Result<Report, Failure> {
     let (entries, noun) = entries(client, run, skipped, consistency).await?;
-    let rows: Vec<_> = entries.iter().map(Entry::row).collect();
-    Ok(Report {
-        json: json!({ "run": run, "failed": entries.iter().map(Entry::json).collect::<Vec<_>>() }),
-        text: show::table(&[&noun.to_uppercase(), "WORKER", "TRIES", "RESULT", "STDERR"], &rows),
-    })
+    let rows = entries.iter().map(Entry::row).collect();
+    let mut text = table_with_long_names(&[&noun.to_uppercase(), "WORKER", "TRIES", "RESULT", "STDERR"], rows);
+    let mut causes = Causes::default();
+    for entry in entries.iter().filter(|entry| !entry.is_not_run) {
+        causes.add(&entry.positions, entry.failure.as_ref(), &entry.shard.reason);
+    }
+    let groups = causes.groups();
+    // The groups come last, where they stay visible after a long list.
+    if noun == "item" && groups.iter().any(|group| group.failures > 1) {
+        text += &format!("\n\n{}", cause_table(&groups));
+    }
+    let failed: Value = entries.iter().map(Entry::json).collect();
+    Ok(Report { json: json!({ "run": run, "failed": failed, "causes": cause_json(&groups) }), text })
 }
 
 pub(crate) async fn retry(client: &Client, selection: &Selection) -> Result<Report, Failure> {
@@ -149,6 +179,11 @@ async fn for_each_selected(
 ) -> Result<(u64, &'static str), Failure> {
     let Selection { run, items: names } = selection;
     let (entries, noun) = entries(client, run, false, Consistency::Linearizable).await?;
+    let (completed, entries): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.is_not_run);
+    let is_named = names.iter().any(|name| completed.iter().any(|entry| entry.is_named(name)));
+    if is_named || (entries.is_empty() && !completed.is_empty()) {
+        return Err(Failure::rejected("SHARD_NOT_PARKED", not_run(run, completed.iter().map(Entry::items).sum())));
+    }
     if let Some(unknown) = names.iter().find(|name| !entries.iter().any(|entry| entry.is_named(name))) {
         return Err(Failure::rejected("SHARD_NOT_PARKED", format!("{unknown:?} is not a failed {noun} of {run}")));
     }
@@ -166,5 +201,5 @@ async fn for_each_selected(
     }
     let changes = stream::iter(shards).map(|shard| change(shard));
     changes.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
-    Ok((entries.iter().map(|entry| entry.items).sum(), noun))
+    Ok((entries.iter().map(|entry| entry.items()).sum(), noun))
 }

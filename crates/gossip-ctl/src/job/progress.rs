@@ -1,15 +1,18 @@
 //! How much of a run is done: in items for a job, and otherwise in shards.
 
+mod details;
+
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, RunInfo, RunLoad, RunStatus, ShardStatus};
+use gossip_client::{Client, Consistency, RunInfo, RunLoad, RunStatus, ShardStatus, ShardSummary};
 use gossip_common::format::{self, count};
-use gossip_common::job::Job;
+use gossip_common::job::{Job, ShardItems};
 use serde_json::json;
 
-use super::unsplit::Unsplit;
 use crate::failure::Failure;
 use crate::show::{self, Report};
+use details::Details;
+pub(super) use details::{cause_json, cause_table, table_with_long_names};
 
 #[derive(Debug)]
 pub(crate) struct Progress {
@@ -18,9 +21,12 @@ pub(crate) struct Progress {
     total: u64,
     pub(super) done: u64,
     failed: u64,
+    /// The items in shards that another kind of worker has completed. `failed` includes them.
+    not_run: u64,
     skipped: u64,
     /// The number of unfinished items or shards: free, leased or cancelled.
     left: u64,
+    details: Details,
 }
 
 impl Progress {
@@ -40,6 +46,8 @@ impl Progress {
             total: counts.active + counts.parked + counts.done + counts.cancelled,
             done: counts.done.saturating_sub(load.skipped),
             failed: counts.parked,
+            not_run: 0,
+            details: Details::default(),
             skipped: load.skipped,
             left: counts.active + counts.cancelled,
             load,
@@ -56,21 +64,20 @@ impl Progress {
         self.done = 0;
         self.failed = 0;
         self.skipped = 0;
-        for summary in super::shards(client, &self.load.run.run, None, consistency).await?.value {
-            let shard = &summary.shard;
-            let all = job.remaining(&shard.range.start, &shard.range.end, None);
-            let Some((all, remaining)) = all.zip(super::remaining(job, shard)) else { continue };
-            let unprocessed = Unsplit::of(shard.cursor.as_ref(), remaining).count();
-            let processed = all.end.saturating_sub(all.start).saturating_sub(unprocessed);
-            match shard.status {
-                ShardStatus::Split => continue,
-                ShardStatus::Done if summary.skipped => self.skipped += unprocessed,
-                ShardStatus::Done => self.done += unprocessed,
-                ShardStatus::Parked => self.failed += unprocessed,
-                ShardStatus::Active | ShardStatus::Cancelled => {}
+        let read = super::shards(client, &self.load.run.run, None, consistency).await?;
+        for summary in read.value.iter().filter(|summary| summary.shard.status != ShardStatus::Split) {
+            let items = items_of(job, summary);
+            let unfinished = items.unfinished.count();
+            match summary.shard.status {
+                ShardStatus::Done if summary.skipped => self.skipped += unfinished,
+                ShardStatus::Done => self.not_run += unfinished,
+                ShardStatus::Parked => self.failed += unfinished,
+                ShardStatus::Active | ShardStatus::Cancelled | ShardStatus::Split => {}
             }
-            self.done += processed;
+            self.done += items.done();
+            self.details.add(summary, &items, read.lease_clock_ms);
         }
+        self.failed += self.not_run;
         self.left = self.total.saturating_sub(self.done + self.failed + self.skipped);
         Ok(())
     }
@@ -83,7 +90,9 @@ impl Progress {
         let mut parts = vec![format!("{} of {}{unit}", format::number(self.done), format::number(self.total))];
         parts.extend(rate.filter(|rate| *rate > 0.0).map(speed));
         parts.extend(time_left.filter(|_| self.left > 0).map(|time| format!("{} left", rounded(time))));
-        for (number, label) in [(self.failed, "failed"), (self.skipped, "skipped")] {
+        for (number, label) in
+            [(self.failed - self.not_run, "failed"), (self.not_run, "not run"), (self.skipped, "skipped")]
+        {
             parts.extend((number > 0).then(|| format!("{} {label}", format::number(number))));
         }
         match (run.status, self.load.limit) {
@@ -95,6 +104,7 @@ impl Progress {
             (RunStatus::Active, _) if self.left == 0 => {}
             (RunStatus::Active, _) => parts.extend(self.load.leased.map(|leased| count(leased, "worker"))),
             (RunStatus::Failed, _) => parts.push("the run failed".into()),
+            (RunStatus::Done, _) if self.not_run > 0 => {}
             (status, _) => parts.push(status.to_string()),
         }
         let mut json = show::progress(run).json;
@@ -108,15 +118,29 @@ impl Progress {
             let items = json!({
                 "total": self.total, "done": self.done, "failed": self.failed, "skipped": self.skipped, "left": self.left,
             });
-            show::add(&mut json, json!({ "items": items, "percent": percent as u64 }));
+            show::add(&mut json, json!({ "items": items, "not_run": self.not_run, "percent": percent as u64 }));
         }
         Report { json, text: format!("{}: {}", run.run, parts.join(", ")) }
     }
 
     /// The output of `run progress`.
     pub(crate) fn summary(&self) -> Report {
-        let report = self.report(None);
-        if self.is_job { report } else { Report { text: show::progress(&self.load.run).text, ..report } }
+        let Report { text, mut json } = self.report(None);
+        let RunInfo { run, status, counts, .. } = &self.load.run;
+        if !self.is_job {
+            return Report { text: show::progress(&self.load.run).text, json };
+        }
+        let mut lines = vec![text];
+        if *status == RunStatus::Active && counts.active == 0 && counts.parked > 0 {
+            lines.push(format!(
+                "Only failed items are left. Continue with `gossipctl run retry {run}` or `gossipctl run skip {run}`"
+            ));
+        }
+        lines.extend((self.not_run > 0).then(|| not_run(run, self.not_run)));
+        let details = self.details.report();
+        lines.extend(Some(details.text).filter(|text| !text.is_empty()));
+        show::add(&mut json, details.json);
+        Report { text: lines.join("\n"), json }
     }
 
     /// Returns `None` while the run can make progress. Succeeds only if everything is done or skipped.
@@ -128,6 +152,7 @@ impl Progress {
             RunStatus::Open => None,
             RunStatus::Active if counts.active > 0 => None,
             RunStatus::Failed | RunStatus::Cancelled => Some(Err(aborted(&self.load.run))),
+            _ if self.not_run > 0 => incomplete(not_run(run, self.not_run)),
             _ if counts.parked > 0 => incomplete(format!(
                 "{} failed. `gossipctl run failed {run}` shows why; continue with `run retry` or `run skip`",
                 count(self.failed.max(counts.parked), unit)
@@ -137,6 +162,20 @@ impl Progress {
             _ => Some(Ok(())),
         }
     }
+}
+
+pub(super) fn items_of(job: &Job, ShardSummary { shard, skipped, .. }: &ShardSummary) -> ShardItems {
+    let cursor = shard.cursor.as_ref().map(|cursor| (&cursor.key[..], &cursor.token[..]));
+    ShardItems::new(job, &shard.range.start, &shard.range.end, cursor, shard.status == ShardStatus::Done && !skipped)
+}
+
+/// Explains items whose shards are completed, although no job worker has run them.
+pub(super) fn not_run(run: &str, items: u64) -> String {
+    format!(
+        "{} did not run: a worker other than `gossipctl work` completed the shard. `gossipctl run failed {run}` lists the positions. \
+         Stop that worker, and run the job again with `gossipctl run reset {run}`",
+        count(items, "item")
+    )
 }
 
 /// The outcome of a run that has failed or was cancelled.

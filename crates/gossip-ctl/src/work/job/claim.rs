@@ -1,5 +1,7 @@
 //! Chooses a job worker's next shard.
 
+mod other_command;
+
 use gossip_client::{Consistency, Error, LeaseGuard, ShardStatus, ShardSummary};
 use gossip_common::job::ShardState;
 
@@ -14,16 +16,21 @@ const PROBE_AFTER: u32 = 2;
 /// stopping.
 pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Option<LeaseGuard>, Error> {
     let preferred = async {
+        other_command::check_at_start(cx).await;
         match ready.or_else(|| cx.health.take_ready()) {
             Some(shard) => cx.worker.try_acquire(&shard).await,
             None if cx.health.streak() >= PROBE_AFTER => probe(cx).await,
             None => None,
         }
     };
-    match cx.worker.shutdown.unless_stopping(preferred).await {
-        Some(Some(guard)) => Ok(Some(guard)),
-        _ => cx.worker.claim().await,
+    let guard = match cx.worker.shutdown.unless_stopping(preferred).await {
+        Some(Some(guard)) => Some(guard),
+        _ => cx.worker.claim().await?,
+    };
+    if guard.is_none() && cx.worker.shutdown.signal().is_none() {
+        other_command::check_at_end(cx).await;
     }
+    Ok(guard)
 }
 
 /// Acquires a free shard that starts at a random item. Bad items are often adjacent, so a failure elsewhere in the list is

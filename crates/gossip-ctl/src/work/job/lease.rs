@@ -1,19 +1,30 @@
 //! Writes a job shard's progress and outcome under its lease.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
 use gossip_client::{Consistency, Cursor, Error, Finish, LeaseGuard, with_place};
-use gossip_common::job::{ItemFailure, Running, ShardState};
-use tokio::time::Instant;
+use gossip_common::format::shortened;
+use gossip_common::job::{ItemFailure, Running, ShardState, Usage, unix_ms};
+use tokio::time::{Instant, sleep};
 
 use super::context::Context;
+use super::items::Items;
 use crate::failure::Failure;
 use crate::job::unsplit::Unsplit;
 use crate::show::printable;
 
 /// Items that finish faster than this share a checkpoint.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// If a lease's first command runs this long, another checkpoint records its fence.
+const RECORD_FENCE_AFTER: Duration = Duration::from_secs(1);
+
+/// A checkpoint has this much of the running item's name.
+const MAX_NAME_BYTES: usize = 200;
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why work on a shard ends early.
 #[derive(Debug)]
@@ -36,24 +47,37 @@ pub(super) fn output_failed(error: std::io::Error) -> Abort {
     Abort::Fatal(Failure::Internal(format!("cannot write the output: {error}")))
 }
 
+/// The last checkpoint of running items.
+#[derive(Debug)]
+struct Saved {
+    items: Range<u64>,
+    at: Instant,
+    /// When these items were first recorded, in milliseconds since 1970.
+    since_ms: u64,
+    has_fence: bool,
+}
+
 #[derive(Debug)]
 pub(super) struct ShardLease<'a> {
     cx: &'a Context<'a>,
     pub(super) guard: &'a LeaseGuard,
+    items: &'a Items,
+    usage: Usage,
+    /// The position of the shard's cursor.
+    cursor: Cell<u64>,
     /// The failure history of the item at `first`, where the granted lease resumes.
     pub(super) history: ShardState,
     first: u64,
     unfinished: Unsplit,
     /// Whether the items to run are one range that extends to the end of the shard. Only then may it be split.
     pub(super) is_contiguous: bool,
-    /// The items of the last checkpoint, and its time.
-    saved: Option<(Range<u64>, Instant)>,
+    saved: Option<Saved>,
     /// Set after a crash. Every item then gets a checkpoint before it starts, so that the next crash can be attributed
     /// to one item.
     is_exact: bool,
-    /// The fencing token for commands: the log index of this lease's first checkpoint. A shard's own fence restarts
-    /// after a split, but this index is higher for every later holder of an item. `None` if the node does not report
-    /// indexes.
+    /// The fencing token for commands: the cluster's fence offset plus the log index of this lease's first checkpoint. A shard's
+    /// own fence restarts after a split, but this index is higher for every later holder of an item. `None` if the node does not
+    /// report indexes.
     pub(super) fence: Option<u64>,
 }
 
@@ -61,14 +85,20 @@ impl<'a> ShardLease<'a> {
     pub(super) fn new(
         cx: &'a Context<'a>,
         guard: &'a LeaseGuard,
+        items: &'a Items,
         first: u64,
         history: ShardState,
         unfinished: Unsplit,
     ) -> Self {
         let is_contiguous = matches!(&unfinished.todo[..], [items] if cx.job.key(items.end) == guard.range().end);
+        let mut usage = Usage::new(&cx.worker.args.command);
+        usage.started_ms = history.usage.as_ref().map_or(usage.started_ms, |earlier| earlier.started_ms);
         ShardLease {
             cx,
             guard,
+            items,
+            usage,
+            cursor: Cell::new(first),
             is_contiguous,
             is_exact: history.crashes > 0,
             history,
@@ -91,21 +121,34 @@ impl<'a> ShardLease<'a> {
     /// When to record that `items` are running. Returns `None` if that is recorded already.
     pub(super) fn checkpoint_due(&self, items: &Range<u64>) -> Option<Instant> {
         match &self.saved {
-            Some((saved, _)) if saved == items => None,
-            Some((_, at)) if !self.is_exact => Some(*at + CHECKPOINT_INTERVAL),
+            Some(saved) if saved.items == *items => {
+                (self.fence.is_some() && !saved.has_fence).then(|| saved.at + RECORD_FENCE_AFTER)
+            }
+            Some(saved) if !self.is_exact => Some(saved.at + CHECKPOINT_INTERVAL),
             _ => Some(Instant::now()),
         }
     }
 
     /// Records that all items before `items` are done, and that `items` are running.
     pub(super) async fn save_running(&mut self, items: &Range<u64>) -> Result<(), Abort> {
-        let running =
-            Running { worker: self.cx.worker.name.clone(), process: self.cx.process, items: items.end - items.start };
+        let same = self.saved.as_ref().filter(|saved| saved.items == *items);
+        let since_ms = same.map_or_else(unix_ms, |saved| saved.since_ms);
+        let running = Running {
+            worker: self.cx.worker.name.clone(),
+            process: self.cx.process,
+            items: items.end - items.start,
+            item: Some(shortened(&printable(&self.items.name(items)), MAX_NAME_BYTES)),
+            since_ms: Some(since_ms),
+            fence: self.fence,
+        };
         let state = ShardState { running: Some(running), ..self.history_of(items.start) };
         let (saved, place) = with_place(self.save(items.start, &state)).await;
         saved?;
-        self.fence = self.fence.or(place.map(|place| place.effect_index).filter(|index| *index > 0));
-        self.saved = Some((items.clone(), Instant::now()));
+        self.saved =
+            Some(Saved { items: items.clone(), at: Instant::now(), since_ms, has_fence: self.fence.is_some() });
+        let offset = self.guard.fence() - self.guard.lease().fence;
+        let index = place.map(|place| place.effect_index).filter(|index| *index > 0);
+        self.fence = self.fence.or(index.map(|index| index.saturating_add(offset)));
         Ok(())
     }
 
@@ -116,11 +159,16 @@ impl<'a> ShardLease<'a> {
         unfinished.limit_to(&(position..u64::MAX));
         // The cursor's key alone describes a shard whose unfinished items are all at its end.
         let is_plain = unfinished.failed.is_empty() && self.is_contiguous;
-        let cursor = Cursor {
-            key: self.cx.job.key(unfinished.first().unwrap_or(position)),
-            token: if is_plain { state.encode() } else { unfinished.encode(state) },
-        };
+        let unfinished = unfinished.record();
+        self.cursor.set(unfinished.first().unwrap_or(position));
+        let unsplit = (!is_plain).then_some(unfinished);
+        let cursor = self.cursor_with(ShardState { unsplit, completed: false, ..state.clone() });
         if self.cx.worker.checkpoint(self.guard, cursor).await? { Ok(()) } else { Err(Abort::LeaseLost) }
+    }
+
+    fn cursor_with(&self, state: ShardState) -> Cursor {
+        let usage = Some(Usage { updated_ms: unix_ms(), ..self.usage.clone() });
+        Cursor { key: self.cx.job.key(self.cursor.get()), token: ShardState { usage, ..state }.encode() }
     }
 
     /// Records that the items before `position` have run. If none are left to run, it completes the shard, or parks it with
@@ -134,7 +182,21 @@ impl<'a> ShardLease<'a> {
             return self.park(position, failure.clone()).await;
         }
         self.cx.output.sync().await.map_err(output_failed)?;
-        self.finish(Finish::Complete).await
+        self.complete().await
+    }
+
+    /// Completes the shard with the record that its items have run. Without it, they would not count as done.
+    async fn complete(&self) -> Result<(), Abort> {
+        let cursor = self.cursor_with(ShardState { completed: true, ..ShardState::default() });
+        let op = self.cx.worker.client.op_id();
+        loop {
+            match self.guard.complete(op, Some(cursor.clone())).await {
+                Ok(()) => return Ok(()),
+                Err(_) if self.guard.check().is_err() => return Err(Abort::LeaseLost),
+                Err(error) if error.is_passing() => sleep(RETRY_DELAY).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     /// Checkpoints `position` as the resume point, and records a clean stop so that the next holder does not count a crash.
@@ -188,10 +250,6 @@ impl<'a> ShardLease<'a> {
     async fn park(&self, position: u64, failure: ItemFailure) -> Result<(), Abort> {
         let reason = printable(&failure.to_string());
         self.save(position, &ShardState { failure: Some(failure), ..ShardState::default() }).await?;
-        self.finish(Finish::Park(reason)).await
-    }
-
-    async fn finish(&self, how: Finish) -> Result<(), Abort> {
-        if self.guard.finish(how).await? { Ok(()) } else { Err(Abort::LeaseLost) }
+        if self.guard.finish(Finish::Park(reason)).await? { Ok(()) } else { Err(Abort::LeaseLost) }
     }
 }

@@ -1,0 +1,132 @@
+//! The command that a job's workers use, and when they have used it.
+
+use std::ffi::OsString;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::format::shortened;
+
+/// Every checkpoint includes the command.
+const MAX_COMMAND_BYTES: usize = 200;
+
+/// A flag, variable or header whose name contains one of these probably has a secret value.
+const SECRET_NAMES: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "auth", "credential"];
+
+const HIDDEN: &str = "***";
+
+/// The end of the year 9999, beyond which a time cannot be formatted.
+const LATEST_MS: u64 = 253_402_300_799_000;
+
+/// The last use of one shard. Times are in milliseconds since 1970, on the workers' clocks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    /// The start of the command, without probable secrets.
+    pub command: String,
+    /// A hash of the whole command. It is short, so that it reveals little about a secret.
+    pub hash: u32,
+    /// When the first worker took the shard.
+    pub started_ms: u64,
+    pub updated_ms: u64,
+}
+
+impl Usage {
+    /// The use of `command` from now on.
+    pub fn new(command: &[OsString]) -> Usage {
+        let mut hash = Sha256::new();
+        for word in command {
+            hash.update(word.as_encoded_bytes());
+            hash.update([0]);
+        }
+        let hash = hash.finalize();
+        let now = unix_ms();
+        Usage {
+            command: shortened(&without_secrets(command), MAX_COMMAND_BYTES),
+            hash: u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]),
+            started_ms: now,
+            updated_ms: now,
+        }
+    }
+}
+
+/// The use of a whole job.
+#[derive(Clone, Debug, Default)]
+pub struct Timeline {
+    /// The latest record, but with the earliest start.
+    pub usage: Option<Usage>,
+}
+
+impl Timeline {
+    pub fn add(&mut self, shard: Option<&Usage>) {
+        let Some(shard) = shard else { return };
+        let usage = self.usage.get_or_insert_with(|| shard.clone());
+        let started_ms = usage.started_ms.min(shard.started_ms);
+        if shard.updated_ms > usage.updated_ms {
+            usage.clone_from(shard);
+        }
+        usage.started_ms = started_ms;
+    }
+
+    /// The start, as in `2025-03-01 12:00:00 UTC`.
+    pub fn started(&self) -> Option<String> {
+        let time = UNIX_EPOCH + Duration::from_millis(self.usage.as_ref()?.started_ms.min(LATEST_MS));
+        Some(humantime::format_rfc3339_seconds(time).to_string().replace('T', " ").replace('Z', " UTC"))
+    }
+
+    /// The time from the start until now if the job `is_running`, and otherwise until its last checkpoint.
+    pub fn duration(&self, is_running: bool) -> Option<Duration> {
+        let usage = self.usage.as_ref()?;
+        let end = if is_running { unix_ms().max(usage.updated_ms) } else { usage.updated_ms };
+        Some(Duration::from_millis(end.saturating_sub(usage.started_ms)))
+    }
+}
+
+/// The current time in milliseconds since 1970.
+pub fn unix_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+fn without_secrets(command: &[OsString]) -> String {
+    let mut words = Vec::new();
+    let mut is_secret = false;
+    for word in command {
+        let word = without_user_info(&word.to_string_lossy()).replace(char::is_control, " ");
+        let shown = match secret_value(&word) {
+            _ if is_secret => HIDDEN.into(),
+            Some(start) => format!("{}{HIDDEN}", &word[..start]),
+            None => word.clone(),
+        };
+        is_secret = word.starts_with('-') && word.chars().all(is_in_name) && is_secret_name(&word);
+        words.push(if shown.is_empty() || shown.contains(' ') { format!("'{shown}'") } else { shown });
+    }
+    words.join(" ")
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_' || c == '-'
+}
+
+fn is_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    SECRET_NAMES.iter().any(|secret| name.contains(secret))
+}
+
+/// Where a secret value starts in an argument. Its end is unknown, so the rest of the argument is hidden.
+fn secret_value(word: &str) -> Option<usize> {
+    let mut end = 0;
+    word.split_inclusive(|c| !is_in_name(c)).find_map(|name| {
+        end += name.len();
+        let has_value = name.ends_with(['=', ':', '"']) || (name.starts_with('-') && name.ends_with(' '));
+        (has_value && is_secret_name(name)).then_some(end)
+    })
+}
+
+/// Hides the user and the password of each URL.
+fn without_user_info(word: &str) -> String {
+    let hide = |(index, rest): (usize, &str)| {
+        let url = rest.split(char::is_whitespace).next().unwrap_or(rest);
+        url.rfind('@').filter(|_| index > 0).map_or_else(|| rest.into(), |at| format!("{HIDDEN}{}", &rest[at..]))
+    };
+    word.split("://").enumerate().map(hide).collect::<Vec<String>>().join("://")
+}
