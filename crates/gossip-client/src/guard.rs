@@ -77,6 +77,7 @@ pub struct LeaseGuard {
     client: Client,
     run: String,
     grant: Grant,
+    fence_offset: u64,
     belief: Arc<LeaseValidity>,
     keeper: AbortHandle,
     runtime: Handle,
@@ -114,6 +115,7 @@ impl LeaseGuard {
     /// As for [`Client::renew`].
     pub async fn keep(client: &Client, run: &str, grant: Grant, options: LeaseOptions) -> Result<LeaseGuard, Error> {
         let timing = options.timing();
+        let fence_offset = client.fence_offset();
         let belief = Arc::new(LeaseValidity::new(client.options().clock.clone(), grant.believed_until));
         if grant.believed_until.since(client.now()) < options.lease * 2 / 3 {
             let renewed = client.renew(client.op_id(), run, &grant.lease, options.lease).await;
@@ -143,7 +145,7 @@ impl LeaseGuard {
             belief.until().before(options.lease.mul_f64(1.0 - client.options().drift_margin.clamp(0.0, 1.0)));
         let due = requested.min(client.now()).after(timing.every);
         let keeper = tokio::spawn(keep(belief.clone(), timing, due, renew)).abort_handle();
-        Ok(LeaseGuard { client: client.clone(), run, grant, belief, keeper, runtime: Handle::current() })
+        Ok(LeaseGuard { client: client.clone(), run, grant, fence_offset, belief, keeper, runtime: Handle::current() })
     }
 
     /// The grant, with the shard's range, its metadata and the previous holder's cursor.
@@ -154,6 +156,12 @@ impl LeaseGuard {
     /// The shard, worker and fence that identify this lease in every write.
     pub fn lease(&self) -> &LeaseRef {
         &self.grant.lease
+    }
+
+    /// The fence to pass to your own storage. It rises with each holder of the shard. Unlike [`LeaseRef::fence`], it also exceeds
+    /// the fences of earlier clusters, because it includes [`Client::fence_offset`].
+    pub fn fence(&self) -> u64 {
+        self.grant.lease.fence.saturating_add(self.fence_offset)
     }
 
     /// The shard's range as it was granted.

@@ -21,14 +21,14 @@ impl Client {
     /// served in order. Must be called inside a tokio runtime.
     ///
     /// The holder can lose the lock, for example during a long pause. So stop when [`LeaseGuard::lost`] resolves, and pass
-    /// the fence, which rises with each holder, to whatever the lock protects.
+    /// [`LeaseGuard::fence`], which rises with each holder, to whatever the lock protects.
     ///
     /// ```no_run
     /// # async fn report(fence: u64) {}
     /// # async fn example(client: gossip_client::Client) -> Result<(), gossip_client::Failure> {
     /// let guard = client.lock("nightly-report").await?;
     /// tokio::select! {
-    ///     () = report(guard.lease().fence) => guard.release().await?,
+    ///     () = report(guard.fence()) => guard.release().await?,
     ///     lost = guard.lost() => return Err(lost.into()),
     /// }
     /// # Ok(())

@@ -37,6 +37,9 @@ pub struct Head {
     pub level: u32,
     /// The lease clock at the last included entry, in milliseconds.
     pub lease_clock_ms: u64,
+    /// The cluster's fence offset. The fences of a restored cluster must exceed it.
+    #[serde(default)]
+    pub fence_offset: u64,
     /// The cluster's members.
     pub members: Vec<Member>,
     /// The number of runs, including ended ones.

@@ -60,6 +60,7 @@ impl Draft {
             term: 0,
             level: group.level().0,
             lease_clock_ms: group.status().stamp,
+            fence_offset: 0,
             members: members.map(|m| Member { node: m.name.clone(), address: m.address.clone() }).collect(),
             runs: totals.runs,
             shards: totals.shards,
@@ -67,6 +68,12 @@ impl Draft {
             build: crate::build(),
         };
         Ok(Draft { head, state })
+    }
+
+    /// Records the cluster's fence offset, which is not part of its state.
+    #[must_use]
+    pub fn with_fence_offset(self, fence_offset: u64) -> Self {
+        Draft { head: Head { fence_offset, ..self.head }, ..self }
     }
 
     /// Encodes the state. Takes time linear in its size.
@@ -149,6 +156,7 @@ mod tests {
             term: 2,
             level: 1,
             lease_clock_ms: 99,
+            fence_offset: 5,
             members,
             runs: 1,
             shards: 2,

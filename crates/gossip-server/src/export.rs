@@ -40,7 +40,8 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     let empty = State::new(Quotas::default(), Planted::NONE);
     let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
     let cluster = identity.as_ref().map_or(UNKNOWN_CLUSTER, |identity| &identity.cluster);
-    let mut backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.encode();
+    let fence_offset = identity.as_ref().map_or(0, |identity| identity.fence_offset);
+    let mut backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.with_fence_offset(fence_offset).encode();
     if !is_term_known {
         backup.head.term = UNKNOWN_TERM;
     }

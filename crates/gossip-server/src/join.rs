@@ -17,6 +17,7 @@ use tonic::transport::Endpoint;
 
 use crate::config::Settings;
 use crate::exit::Exit;
+use crate::fence_offset::{self, FenceOffset};
 use crate::founding::Founding;
 use crate::log_throttle::LogThrottle;
 use crate::store::{Identity, IdentityFile, clear, look};
@@ -88,7 +89,7 @@ fn new_founder(settings: &Settings, founding: &Founding, members: &Members) -> I
     let own = members.nodes.iter().find(|member| member.name == settings.id);
     let id = own.map(|own| own.id).expect("the settings were validated: --id is in --peers");
     let identity = Identity::new(founding.cluster.clone(), settings.id.clone(), id, founding.description.clone());
-    Identity { met: members.nodes.len() == 1, ..identity }
+    Identity { met: members.nodes.len() == 1, fence_offset: fence_offset::propose(settings.group.raise_to), ..identity }
 }
 
 /// The identity of a node that was added to a running cluster.
@@ -155,6 +156,7 @@ pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
         name: identity.node.clone(),
         life: identity.folder_id,
         founding: identity.founding.clone(),
+        fence_offset: FenceOffset::new(identity.fence_offset),
         raise_to: settings.group.raise_to,
         start,
         auth: settings.auth.clone(),
@@ -162,8 +164,13 @@ pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
     }
 }
 
-async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, dry_run: bool) -> Result<(), Refused> {
-    greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), dry_run).await.map(drop)
+async fn greet_one(
+    addresses: &Addresses,
+    local: &Local,
+    member: &Member,
+    dry_run: bool,
+) -> Result<v1::GreetResponse, Refused> {
+    greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), dry_run).await
 }
 
 /// Asks the other founding members whether this node had a data folder before. Getting no response is safe, because the
@@ -200,18 +207,19 @@ fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
     is_fatal.then(|| detail.message.clone())
 }
 
-/// Returns once every other founding member has stored this node's folder id, and this node has recorded that.
+/// Returns once every other founding member has stored this node's folder id, and this node has recorded that, with the
+/// agreed fence offset.
 ///
 /// # Errors
 /// Another founding member has recorded a different data folder for this node.
 pub async fn contact_founders(
-    settings: &Settings,
+    local: &Local,
     addresses: &Addresses,
     identity_file: &IdentityFile,
     members: &[Member],
 ) -> Result<(), Exit> {
     let identity = identity_file.identity();
-    let local = local(settings, &identity, identity_file.start());
+    let mut offset = identity.fence_offset;
     let mut remaining: Vec<&Member> = members.iter().filter(|member| member.id != identity.id).collect();
     let mut pause = FIRST_GREETING_RETRY;
     let mut throttle = LogThrottle::every(LOG_INTERVAL);
@@ -219,8 +227,11 @@ pub async fn contact_founders(
     while !remaining.is_empty() {
         let mut unreached = Vec::new();
         for member in remaining {
-            match greet_one(addresses, &local, member, false).await {
-                Ok(()) => continue,
+            match greet_one(addresses, local, member, false).await {
+                Ok(response) => {
+                    offset = fence_offset::agree(offset, response.fence_offset);
+                    continue;
+                }
                 Err(Refused::By(detail)) if fatal_rejection(&detail).is_some() => {
                     return Err(Exit::Config(detail.message));
                 }
@@ -248,7 +259,8 @@ pub async fn contact_founders(
             pause = (pause * 2).min(MAX_GREETING_RETRY);
         }
     }
-    identity_file.set_met()?;
+    local.fence_offset.set(offset);
+    identity_file.set_met(offset)?;
     tracing::info!(node = %identity.node, "connected to all founders");
     Ok(())
 }
@@ -266,6 +278,7 @@ async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member
                     let cluster = response.cluster_id;
                     let id = response.node_id;
                     let identity = Identity::new(cluster, settings.id.clone(), id, String::new());
+                    let identity = Identity { fence_offset: response.fence_offset, ..identity };
                     return Ok((identity, response.members.into_iter().map(member_from_wire).collect()));
                 }
                 Err((problem, true)) => return Err(Exit::Config(problem)),

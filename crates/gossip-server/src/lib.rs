@@ -11,6 +11,7 @@ mod discover;
 pub mod driver;
 mod exit;
 pub mod export;
+pub mod fence_offset;
 pub mod founding;
 pub mod gauges;
 pub mod gossip;

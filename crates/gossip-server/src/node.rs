@@ -144,6 +144,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     status_page.attach(status::Node {
         core: core.clone(),
         gossip: gossip_view.clone(),
+        fence_offset: local.fence_offset.clone(),
         draining: shutdown.draining.subscribe(),
         store_bytes: Arc::clone(&store_bytes),
     });
@@ -152,7 +153,13 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&identity_file));
     let inbound = Inbound::new(roster, packets, addresses.clone(), shutdown.closing.subscribe());
     tokio::spawn(report_health(health, core.ready(), shutdown.draining.subscribe(), local.auth.expired()));
-    let gate = ServiceState::new(core.clone(), gossip_view, shutdown.draining.subscribe(), settings.planted);
+    let gate = ServiceState::new(
+        core.clone(),
+        gossip_view,
+        shutdown.draining.subscribe(),
+        local.fence_offset.clone(),
+        settings.planted,
+    );
     let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
     let routes = add_services(health_routes, inbound, gate, cluster);
     let dialer = settings.auth.dialer();
@@ -161,7 +168,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     started(serving);
     let outcome = tokio::select! {
         outcome = wait(&core, &identity_file, &mut driver_task, &mut signals) => outcome,
-        Err(exit) = join::contact_founders(&settings, &addresses, &identity_file, &members), if !identity_file.identity().met => Err(exit),
+        Err(exit) = join::contact_founders(&local, &addresses, &identity_file, &members), if !identity_file.identity().met => Err(exit),
     };
     if outcome.is_ok() {
         drain(&core, &forwarder, &shutdown).await;

@@ -43,7 +43,9 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     let backup = Backup::read(file).map_err(Exit::Config)?;
     let summary = summary(&backup.head);
     let is_first = members.nodes.iter().all(|member| member.id >= own.id);
-    let index = is_first.then(|| first_index(backup.head.index, times, SystemTime::now())).transpose()?;
+    // A restored cluster has no fence offset, so its own fences must exceed the original's sums.
+    let highest_fence = backup.head.index.saturating_add(backup.head.fence_offset);
+    let index = is_first.then(|| first_index(highest_fence, times, SystemTime::now())).transpose()?;
     let founding = Founding::after(&members, backup, index);
     let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
     check_room(&data, founding.record.data.len() as u64)?;

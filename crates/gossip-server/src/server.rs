@@ -54,6 +54,7 @@ use tonic::{Request, Response, Status};
 
 use crate::auth::{AuthContext, audit};
 use crate::driver::{Failure, Handle, Lane, ReadAnswer};
+use crate::fence_offset::FenceOffset;
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
 
@@ -66,6 +67,7 @@ pub struct ServiceState {
     core: Handle,
     known: GossipView,
     draining: watch::Receiver<bool>,
+    fence_offset: FenceOffset,
     planted: Planted,
 }
 
@@ -86,8 +88,14 @@ type MutationResult = (Answer, Option<v1::WriteInfo>);
 
 impl ServiceState {
     /// Rejects mutations once `draining` is set. `known` supplies leader hints.
-    pub fn new(core: Handle, known: GossipView, draining: watch::Receiver<bool>, planted: Planted) -> Self {
-        ServiceState { core, known, draining, planted }
+    pub fn new(
+        core: Handle,
+        known: GossipView,
+        draining: watch::Receiver<bool>,
+        fence_offset: FenceOffset,
+        planted: Planted,
+    ) -> Self {
+        ServiceState { core, known, draining, fence_offset, planted }
     }
 
     async fn mutate(

@@ -33,6 +33,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::auth::Auth;
 use crate::driver::Handle;
+use crate::fence_offset::FenceOffset;
 
 /// The size limit for a peer's message. It leaves room for one entry beyond Raft's own limit.
 pub const MAX_MESSAGE: usize = 16 << 20;
@@ -62,6 +63,8 @@ pub struct Local {
     pub life: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
+    /// The cluster's fence offset.
+    pub fence_offset: FenceOffset,
     /// The highest cluster level that this node accepts.
     pub raise_to: Level,
     /// Distinguishes this process from earlier ones that used the same data folder.
@@ -158,15 +161,15 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
     })
 }
 
-/// Checks that the peer accepts this node. Returns the highest cluster level that the peer supports.
+/// Checks that the peer accepts this node.
 ///
 /// # Errors
 /// The peer is unreachable or rejects this node.
-pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result<u32, Refused> {
+pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result<v1::GreetResponse, Refused> {
     let request = v1::GreetRequest { hello: Some(hello), look };
     let mut client = PeerServiceClient::new(channel);
     match tokio::time::timeout(GREETING_TIMEOUT, client.greet(request)).await {
-        Ok(Ok(response)) => Ok(response.into_inner().level),
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Err(_) => Err(Refused::Unreachable("no response".into())),
         Ok(Err(status)) => {
             let detail = ErrorDetail::from_status(&status);

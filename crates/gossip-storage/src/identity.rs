@@ -54,6 +54,13 @@ pub struct Identity {
     /// Whether the initial state came from a backup. An empty cluster is then never created in this folder.
     #[serde(default)]
     pub restored: bool,
+    /// The cluster's fence offset. Until [`Identity::met`] is set, it is this founder's proposal.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub fence_offset: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Identity {
@@ -73,6 +80,7 @@ impl Identity {
             stored: false,
             peer_folders: BTreeMap::new(),
             restored: false,
+            fence_offset: 0,
         }
     }
 
@@ -198,12 +206,13 @@ impl IdentityFile {
         self.met.subscribe()
     }
 
-    /// Sets [`Identity::met`].
+    /// Sets [`Identity::met`], and the fence offset that the founders have agreed on.
     ///
     /// # Errors
     /// The folder cannot be written.
-    pub fn set_met(&self) -> Result<(), StoreError> {
+    pub fn set_met(&self, fence_offset: u64) -> Result<(), StoreError> {
         let mut identity = self.lock();
+        identity.fence_offset = fence_offset;
         identity.met = true;
         write(&self.dir, &identity)?;
         self.met.send_replace(true);
@@ -319,9 +328,9 @@ mod tests {
         let file = IdentityFile::open(&folder.path().into(), identity()).unwrap();
         assert_eq!(file.remember(2, 7, |_| false).unwrap(), Ok(()));
         assert_eq!(file.remember(3, 9, |_| false).unwrap(), Ok(()));
-        file.set_met().unwrap();
+        file.set_met(5).unwrap();
         let found = look(folder.path()).unwrap().unwrap();
-        assert_eq!((found.met, found.peer_folders.clone()), (true, [(2, 7), (3, 9)].into()));
+        assert_eq!((found.met, found.fence_offset, found.peer_folders.clone()), (true, 5, [(2, 7), (3, 9)].into()));
         let file = IdentityFile::open(&folder.path().into(), found).unwrap();
         assert_eq!(file.knows(2, 7), Ok(Some(())));
         assert_eq!(file.knows(2, 8), Err(PeerRejection::OtherFolder));

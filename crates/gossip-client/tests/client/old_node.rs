@@ -27,6 +27,7 @@ fn page(live: usize, expired: usize, next: &str) -> v1::ListShardsResponse {
         shards: [vec![shard(101); live], vec![shard(100); expired]].concat(),
         next: next.into(),
         read: Some(v1::ReadInfo { lease_clock_ms: 100, ..v1::ReadInfo::default() }),
+        ..v1::ListShardsResponse::default()
     }
 }
 

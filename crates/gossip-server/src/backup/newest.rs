@@ -43,7 +43,19 @@ mod tests {
     fn head(term: u64, index: u64, lease_clock_ms: u64) -> Head {
         let cluster = "c".into();
         let build = String::new();
-        Head { cluster, index, term, level: 2, lease_clock_ms, members: vec![], runs: 0, shards: 0, bytes: 0, build }
+        Head {
+            cluster,
+            index,
+            term,
+            level: 2,
+            lease_clock_ms,
+            fence_offset: 0,
+            members: vec![],
+            runs: 0,
+            shards: 0,
+            bytes: 0,
+            build,
+        }
     }
 
     #[test]

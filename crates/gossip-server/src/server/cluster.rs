@@ -275,7 +275,7 @@ impl ClusterService for Cluster {
         let backup = self.gate.core.backup(&self.local.cluster).await;
         let backup = backup.ok_or_else(|| error::refused(&Refusal::Stopping, None))?.map_err(broken)?;
         audit::completed(&auth, "backup", audit::Resource::default(), None);
-        Ok(Response::new(backup::send(backup, permit, auth).await?))
+        Ok(Response::new(backup::send(backup.with_fence_offset(self.local.fence_offset.get()), permit, auth).await?))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
@@ -306,6 +306,7 @@ impl ClusterService for Cluster {
             node_id: joined.id,
             cluster_id: self.local.cluster.clone(),
             members: members.nodes.iter().map(|member| wire_member(member, None)).collect(),
+            fence_offset: self.local.fence_offset.get(),
         }))
     }
 }

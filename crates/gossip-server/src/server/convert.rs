@@ -1,5 +1,6 @@
 //! Converts between protobuf messages and the core's types.
 
+use gossip_common::job::ShardState;
 use gossip_core::consensus::{Consistency, Decided};
 use gossip_core::coordination::answer::{ChildShard, LeaseView, RunSummary, ShardCounts, TenantSummary};
 use gossip_core::coordination::limits::MAX_PAGE;
@@ -9,6 +10,7 @@ use gossip_core::coordination::{
 use gossip_proto::v1;
 
 use crate::driver::ReadAnswer;
+use crate::fence_offset::FenceOffset;
 
 pub(super) fn consistency(number: i32) -> Result<Consistency, Invalid> {
     match v1::Consistency::try_from(number) {
@@ -31,12 +33,12 @@ pub(super) fn tenant_after(after: &str) -> Result<Option<TenantId>, Invalid> {
     (!after.is_empty()).then(|| TenantId::parse("after", after)).transpose()
 }
 
-pub(super) fn lease(lease: Option<v1::Lease>) -> Result<LeaseRef, Invalid> {
+pub(super) fn lease(lease: Option<v1::Lease>, offset: &FenceOffset) -> Result<LeaseRef, Invalid> {
     let lease = lease.ok_or_else(|| Invalid::new("lease", "is missing"))?;
     Ok(LeaseRef {
         shard: ShardId::parse("lease.shard", &lease.shard)?,
         worker: WorkerId::parse("lease.worker", &lease.worker)?,
-        fence: Fence(lease.fence),
+        fence: Fence(offset.remove_from(lease.fence)),
     })
 }
 
@@ -78,7 +80,7 @@ pub(super) fn write_info(place: Decided) -> Option<v1::WriteInfo> {
     Some(v1::WriteInfo { index: place.index, effect_index: place.effect, lease_clock_ms: place.stamp })
 }
 
-pub(super) fn wire_grant(grant: Grant, write: Option<v1::WriteInfo>) -> v1::GrantResponse {
+pub(super) fn wire_grant(grant: Grant, write: Option<v1::WriteInfo>, offset: &FenceOffset) -> v1::GrantResponse {
     v1::GrantResponse {
         lease: Some(v1::Lease {
             shard: grant.shard.to_string(),
@@ -91,7 +93,23 @@ pub(super) fn wire_grant(grant: Grant, write: Option<v1::WriteInfo>) -> v1::Gran
         cursor: grant.cursor.map(wire_cursor),
         metadata: grant.metadata,
         write,
+        fence_offset: offset.get(),
     }
+}
+
+/// A job worker of version 0.2 passes a checkpoint's `effect_index` to its commands as their fence. Newer workers add the offset
+/// themselves. Both must get the same value, or the fence would fall when an item moves to an older worker.
+pub(super) fn wire_checkpoint(
+    cursor: Cursor,
+    mut write: Option<v1::WriteInfo>,
+    offset: &FenceOffset,
+) -> v1::CheckpointResponse {
+    if let Some(write) = write.as_mut().filter(|write| write.effect_index > 0)
+        && ShardState::is_from_old_worker(&cursor.token)
+    {
+        write.effect_index += offset.get();
+    }
+    v1::CheckpointResponse { cursor: Some(wire_cursor(cursor)), write }
 }
 
 pub(super) fn wire_run_status(status: RunStatus) -> v1::RunStatus {

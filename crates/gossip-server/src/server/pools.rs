@@ -78,7 +78,8 @@ impl PoolService for Pools {
 
     async fn report_item(&self, request: Request<v1::ReportItemRequest>) -> Reply<v1::PoolResponse> {
         let (auth, request) = split_request(request);
-        let op = lease(request.lease).map(|lease| Op::ReportItem { lease, reason: request.reason });
+        let op =
+            lease(request.lease, &self.0.fence_offset).map(|lease| Op::ReportItem { lease, reason: request.reason });
         self.change(target!(auth, request), op).await
     }
 
@@ -109,7 +110,9 @@ impl LockService for Pools {
             WorkerId::parse("worker", &worker).map(|worker| Op::Lock { name: Item(name), worker, lease_ms, waited_ms });
         let target = Target { auth: &auth, tenant: &tenant, run: RunId::LOCKS, op_id: &op_id };
         match self.0.mutate(target, wait_ms, op).await? {
-            (Answer::Granted(grant), write) => Ok(self.0.mutation_response(wire_grant(grant, write))),
+            (Answer::Granted(grant), write) => {
+                Ok(self.0.mutation_response(wire_grant(grant, write, &self.0.fence_offset)))
+            }
             other => Err(surprise(&other)),
         }
     }

@@ -6,7 +6,7 @@ use gossip_proto::v1;
 use gossip_proto::v1::shard_service_server::ShardService;
 use tonic::Request;
 
-use super::convert::{self, cursor, lease, wire_child, wire_cursor, wire_grant, wire_shard};
+use super::convert::{self, cursor, lease, wire_checkpoint, wire_child, wire_grant, wire_shard};
 use super::{Reply, ServiceState, Target, read_response, split_request, surprise, surprised_view};
 
 /// Implements `ShardService`.
@@ -25,7 +25,9 @@ impl ShardService for Shards {
             })
         };
         match self.0.mutate(target!(auth, request), request.wait_ms, op()).await? {
-            (Answer::Granted(grant), write) => Ok(self.0.mutation_response(wire_grant(grant, write))),
+            (Answer::Granted(grant), write) => {
+                Ok(self.0.mutation_response(wire_grant(grant, write, &self.0.fence_offset)))
+            }
             other => Err(surprise(&other)),
         }
     }
@@ -35,14 +37,17 @@ impl ShardService for Shards {
         let worker = WorkerId::parse("worker", &request.worker);
         let op = worker.map(|worker| Op::Claim { worker, lease_ms: request.lease_ms });
         match self.0.mutate(target!(auth, request), request.wait_ms, op).await? {
-            (Answer::Granted(grant), write) => Ok(self.0.mutation_response(wire_grant(grant, write))),
+            (Answer::Granted(grant), write) => {
+                Ok(self.0.mutation_response(wire_grant(grant, write, &self.0.fence_offset)))
+            }
             other => Err(surprise(&other)),
         }
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Reply<v1::RenewResponse> {
         let (auth, request) = split_request(request);
-        let op = lease(request.lease).map(|lease| Op::Renew { lease, lease_ms: request.lease_ms });
+        let op =
+            lease(request.lease, &self.0.fence_offset).map(|lease| Op::Renew { lease, lease_ms: request.lease_ms });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Renewed { granted, deadline }, write) => Ok(self.0.mutation_response(v1::RenewResponse {
                 granted_ms: granted.0,
@@ -56,10 +61,11 @@ impl ShardService for Shards {
     async fn checkpoint(&self, request: Request<v1::CheckpointRequest>) -> Reply<v1::CheckpointResponse> {
         let (auth, request) = split_request(request);
         let moved = request.cursor.ok_or_else(|| Invalid::new("cursor", "is missing")).map(cursor);
-        let op = lease(request.lease).and_then(|lease| Ok(Op::Checkpoint { lease, cursor: moved? }));
+        let op =
+            lease(request.lease, &self.0.fence_offset).and_then(|lease| Ok(Op::Checkpoint { lease, cursor: moved? }));
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Checkpointed { cursor }, write) => {
-                Ok(self.0.mutation_response(v1::CheckpointResponse { cursor: Some(wire_cursor(cursor)), write }))
+                Ok(self.0.mutation_response(wire_checkpoint(cursor, write, &self.0.fence_offset)))
             }
             other => Err(surprise(&other)),
         }
@@ -67,7 +73,7 @@ impl ShardService for Shards {
 
     async fn release(&self, request: Request<v1::ReleaseRequest>) -> Reply<v1::ReleaseResponse> {
         let (auth, request) = split_request(request);
-        let op = lease(request.lease).map(|lease| Op::Release { lease });
+        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::Release { lease });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Released, write) => Ok(self.0.mutation_response(v1::ReleaseResponse { write })),
             other => Err(surprise(&other)),
@@ -77,7 +83,7 @@ impl ShardService for Shards {
     async fn complete(&self, request: Request<v1::CompleteRequest>) -> Reply<v1::CompleteResponse> {
         let (auth, request) = split_request(request);
         let cursor = request.cursor.map(cursor);
-        let op = lease(request.lease).map(|lease| Op::Complete { lease, cursor });
+        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::Complete { lease, cursor });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Completed, write) => Ok(self.0.mutation_response(v1::CompleteResponse { write })),
             other => Err(surprise(&other)),
@@ -87,7 +93,7 @@ impl ShardService for Shards {
     async fn park(&self, request: Request<v1::ParkRequest>) -> Reply<v1::ParkResponse> {
         let (auth, request) = split_request(request);
         let reason = request.reason;
-        let op = lease(request.lease).map(|lease| Op::Park { lease, reason });
+        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::Park { lease, reason });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Parked, write) => Ok(self.0.mutation_response(v1::ParkResponse { write })),
             other => Err(surprise(&other)),
@@ -117,7 +123,7 @@ impl ShardService for Shards {
     async fn split_replace(&self, request: Request<v1::SplitReplaceRequest>) -> Reply<v1::SplitReplaceResponse> {
         let (auth, request) = split_request(request);
         let cuts = request.cuts.into_iter().map(Into::into).collect();
-        let op = lease(request.lease).map(|lease| Op::SplitReplace { lease, cuts });
+        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::SplitReplace { lease, cuts });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Replaced { children }, write) => Ok(self.0.mutation_response(v1::SplitReplaceResponse {
                 children: children.into_iter().map(wire_child).collect(),
@@ -130,7 +136,7 @@ impl ShardService for Shards {
     async fn split_residual(&self, request: Request<v1::SplitResidualRequest>) -> Reply<v1::SplitResidualResponse> {
         let (auth, request) = split_request(request);
         let at = request.at.into();
-        let op = lease(request.lease).map(|lease| Op::SplitResidual { lease, at });
+        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::SplitResidual { lease, at });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Split { residual }, write) => {
                 Ok(self.0.mutation_response(v1::SplitResidualResponse { residual: Some(wire_child(residual)), write }))
@@ -175,7 +181,8 @@ impl ShardService for Shards {
             View::Shards { shards, more } => {
                 let next = shards.last().filter(|_| more).map(|shard| shard.shard.to_string()).unwrap_or_default();
                 let shards = shards.into_iter().map(wire_shard).collect();
-                Ok(read_response(&read.room, v1::ListShardsResponse { shards, next, read: Some(info) }))
+                let fence_offset = self.0.fence_offset.get();
+                Ok(read_response(&read.room, v1::ListShardsResponse { shards, next, read: Some(info), fence_offset }))
             }
             other => Err(surprised_view(&other)),
         }

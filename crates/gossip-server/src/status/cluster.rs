@@ -11,12 +11,14 @@ use tokio::sync::watch;
 
 use crate::auth::Auth;
 use crate::driver::{Handle, StatusPage};
+use crate::fence_offset::FenceOffset;
 use crate::gossip::GossipView;
 
 /// The parts of a running node that the status page reads.
 pub(crate) struct Node {
     pub(crate) core: Handle,
     pub(crate) gossip: GossipView,
+    pub(crate) fence_offset: FenceOffset,
     /// Set when the node begins to shut down.
     pub(crate) draining: watch::Receiver<bool>,
     /// Returns the size of the data folder.
@@ -37,6 +39,7 @@ pub(super) struct ClusterView {
     pub(super) status: Status,
     pub(super) members: Vec<MemberRow>,
     pub(super) store_bytes: u64,
+    pub(super) fence_offset: u64,
     /// The time until this node's certificate expires. `None` without TLS.
     pub(super) certificate: Option<Duration>,
 }
@@ -79,6 +82,13 @@ impl ClusterView {
             row.lag = row.applied.map(|applied| newest - applied);
         }
         let store_bytes = (node.store_bytes)();
-        Some(ClusterView { name: name.into(), status, members, store_bytes, certificate: auth.expires_in() })
+        Some(ClusterView {
+            name: name.into(),
+            status,
+            members,
+            store_bytes,
+            fence_offset: node.fence_offset.get(),
+            certificate: auth.expires_in(),
+        })
     }
 }

@@ -409,7 +409,10 @@ impl PeerService for Inbound {
         let hello = hello.unwrap_or_default();
         self.check_name(&auth, &hello)?;
         self.admit(&hello, dry_run).await?;
-        Ok(Response::new(v1::GreetResponse { level: Level::NEWEST.0 }))
+        Ok(Response::new(v1::GreetResponse {
+            level: Level::NEWEST.0,
+            fence_offset: self.roster.local.fence_offset.get(),
+        }))
     }
 }
 

@@ -159,7 +159,7 @@ async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Wa
     let ca_removed = local.auth.ca_removed();
     let opened = async {
         let channel = connect_link(&peer.address, &local.auth.dialer()).await?;
-        let knows = greet(channel.clone(), local.hello(peer.id), false).await?;
+        let knows = greet(channel.clone(), local.hello(peer.id), false).await?.level;
         let level = *core.level().borrow();
         if knows < level.0 { Err(Refused::Behind(level, knows)) } else { Ok(channel) }
     };

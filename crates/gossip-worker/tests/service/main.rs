@@ -11,6 +11,7 @@ mod damage;
 mod exclusive_work;
 mod export;
 mod fairness;
+mod fences;
 mod first_worker;
 mod founding;
 mod garbage;

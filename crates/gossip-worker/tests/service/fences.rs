@@ -1,0 +1,108 @@
+//! The fence offset: every node of a cluster has the same one, and a new cluster has a higher one.
+
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, Cursor, OpId, Options, with_place};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, program, until};
+
+const LEASE: Duration = Duration::from_secs(600);
+
+/// The offset that each node reports.
+async fn offsets(cluster: &Cluster) -> Vec<u64> {
+    let mut offsets = Vec::new();
+    for client in (0..cluster.nodes.len()).map(|node| cluster.at(node)) {
+        until("a listing", async || client.list_shards(RUN, None, None, 0, Consistency::Linearizable).await.is_ok())
+            .await;
+        offsets.push(client.fence_offset());
+    }
+    offsets
+}
+
+#[tokio::test]
+async fn founders_new_members_and_restarted_nodes_have_the_same_offset() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    cluster.prepare(1).await;
+    let offset = offsets(&cluster).await[0];
+    assert!((1 << 50..1 << 53).contains(&offset), "{offset}");
+
+    let address = free_addresses(1).remove(0);
+    cluster.client.add_node("n4", &address).await.unwrap();
+    let seed = cluster.nodes[0].address.clone();
+    cluster.nodes.push(Node::new(cluster.folder.path(), "n4", &address, &["--join", &seed]));
+    assert_eq!(offsets(&cluster).await, [offset; 4]);
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.start();
+    }
+    assert_eq!(offsets(&cluster).await, [offset; 4]);
+
+    // A restore without a usable clock starts from the header.
+    let file = cluster.folder.path().join("backup");
+    assert!(gossipctl(cluster.client.endpoints(), &["backup", file.to_str().unwrap()]).status.success());
+    assert_eq!(gossip_common::backup::head(&std::fs::read(file).unwrap()).unwrap().0.fence_offset, offset);
+}
+
+#[tokio::test]
+async fn no_node_has_an_offset_if_one_founder_is_at_an_older_level() {
+    let hold = |name: &str| if name == "n2" { vec!["--hold-level".into(), "2".into()] } else { Vec::new() };
+    let cluster = Cluster::start_as(3, &[], None, hold).await;
+    cluster.prepare(1).await;
+    assert_eq!(offsets(&cluster).await, [0; 3]);
+}
+
+#[tokio::test]
+async fn a_write_accepts_the_fence_with_or_without_the_offset_but_no_other() {
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.prepare(1).await;
+    let client = &cluster.client;
+    let mut lease = client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap().lease;
+    let offset = client.fence_offset();
+    for (fence, is_accepted) in [(1, true), (offset + 1, true), (offset, false), (offset + 2, false), (2, false)] {
+        lease.fence = fence;
+        assert_eq!(client.renew(OpId::random(), RUN, &lease, LEASE).await.is_ok(), is_accepted, "{fence}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_job_worker_of_version_0_2_gets_the_offset_in_its_log_index() {
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.prepare(1).await;
+    let client = &cluster.client;
+    let lease = client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap().lease;
+    let old = r#"{"running":{"worker":"w","process":1,"items":1},"crashes":0"#;
+    let usage = r#""usage":{"command":"c","hash":1,"started_ms":1,"updated_ms":1}"#;
+    let tokens =
+        [(format!("{old}}}"), client.fence_offset()), (format!("{old},{usage}}}"), 0), (r#"{"running":1}"#.into(), 0)];
+    for (token, added) in tokens {
+        let cursor = Cursor { key: b"k".into(), token: token.clone().into() };
+        let place = with_place(client.checkpoint(OpId::random(), RUN, &lease, cursor)).await.1.unwrap();
+        // A retry would have a higher `index`.
+        assert!(place.effect_index > added && place.effect_index - added <= place.index, "{token}: {place:?}");
+    }
+}
+
+#[tokio::test]
+async fn dev_keeps_its_runs_and_its_offset_in_a_data_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut offsets = Vec::new();
+    for is_first in [true, false] {
+        let mut command = program();
+        command.args(["dev", "--listen", "127.0.0.1:0", "--data"]).arg(folder.path().join("data"));
+        let mut dev = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map_while(Result::ok);
+        let address = lines.find_map(|line| Some(line.split_once("GOSSIP_ENDPOINTS=")?.1.to_string())).unwrap();
+        let client = Client::lazy(vec![address], Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
+        let created = client.create_run(OpId::random(), RUN, Vec::new()).await;
+        let listed = client.list_shards(RUN, None, None, 0, Consistency::Linearizable).await;
+        kill(Pid::from_raw(dev.id().cast_signed()), Signal::SIGTERM).unwrap();
+        assert!(dev.wait().unwrap().success() && listed.is_ok(), "{listed:?}");
+        assert_eq!(created.err().map(|error| error.reason), (!is_first).then(|| "RUN_EXISTS".into()));
+        offsets.push(client.fence_offset());
+    }
+    assert!(offsets[0] > 0 && offsets[0] == offsets[1], "{offsets:?}");
+}
