@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use gossip_common::job::{ItemFailure, Job, ShardState};
+use gossip_common::job::{CauseGroup, Causes, Job, ShardItems};
 use gossip_core::coordination::inspect::{FrozenRun, ShardRef};
 use gossip_core::coordination::{Fence, Key, Range, ShardId, Stamp, WorkerId};
 
 use super::key_space::{self, Cell};
-use super::phase::{ItemSpan, Phase, idle_time};
+use super::phase::{Phase, idle_time, items_of};
 use super::report::RunReport;
 
 /// The row limit of each table.
@@ -20,13 +20,15 @@ pub(super) struct RunDetail {
     /// The run's user-supplied metadata.
     pub(super) metadata: Vec<u8>,
     pub(super) cells: Vec<Cell>,
-    /// The parked shards, in key order.
+    /// The parked shards in key order, unless the run is a job.
     pub(super) parked: Table,
+    /// A job's failed items, by cause.
+    pub(super) causes: Vec<CauseGroup>,
     /// The stuck shards, longest idle first.
     pub(super) stuck: Table,
     /// Shards whose lease has expired, and that no worker has claimed since. In key order.
     pub(super) expired: Table,
-    /// The leased shards, ordered by worker.
+    /// The leased shards, ordered by worker. Those of a job are ordered by idle time, longest first.
     pub(super) leased: Table,
 }
 
@@ -46,11 +48,9 @@ pub(super) struct ShardRow {
     pub(super) range: Range,
     pub(super) cursor: Option<Key>,
     /// The shard's items, if the run is a job.
-    pub(super) items: Option<ItemSpan>,
+    pub(super) items: Option<ShardItems>,
     pub(super) lease: Option<LeaseRow>,
     pub(super) reason: String,
-    /// Why a job's item is parked.
-    pub(super) failure: Option<ItemFailure>,
 }
 
 #[derive(Debug)]
@@ -73,12 +73,20 @@ impl RunDetail {
         let mut stuck = Smallest::default();
         let mut expired = Smallest::default();
         let mut leased = Smallest::default();
+        let mut causes = Causes::default();
         for shard in run.leaves() {
             match (Phase::of(&shard, now), shard.lease) {
-                (Phase::Parked, _) => parked.push(shard.range, shard),
+                (Phase::Parked, _) => match job.map(|job| items_of(job, &shard)) {
+                    Some(items) => {
+                        items.failures().iter().for_each(|(items, failure)| causes.add(items, *failure, shard.reason))
+                    }
+                    None => parked.push(shard.range, shard),
+                },
                 (Phase::Stuck, _) => stuck.push((Reverse(idle_time(&shard, now)), shard.range), shard),
                 (Phase::Waiting, Some(_)) if !report.name.is_locks() => expired.push(shard.range, shard),
-                (Phase::Leased, Some((worker, ..))) => leased.push((worker, shard.range), shard),
+                (Phase::Leased, Some((worker, ..))) => {
+                    leased.push((Reverse(job.and(idle_time(&shard, now))), worker, shard.range), shard)
+                }
                 _ => {}
             }
         }
@@ -90,6 +98,7 @@ impl RunDetail {
                 None => key_space::by_shards(run, report.shards.total(), now),
             },
             parked: parked.into_table(job, now),
+            causes: causes.groups(),
             stuck: stuck.into_table(job, now),
             expired: expired.into_table(job, now),
             leased: leased.into_table(job, now),
@@ -141,10 +150,9 @@ impl ShardRow {
             item: shard.item.map(Vec::from),
             range: shard.range.clone(),
             cursor: shard.cursor.map(|cursor| cursor.key.clone()),
-            items: job.and_then(|job| ItemSpan::of(job, shard)),
+            items: job.map(|job| items_of(job, shard)),
             lease,
             reason: shard.reason.into(),
-            failure: job.and(shard.cursor).and_then(|cursor| ShardState::decode(&cursor.token).failure),
         }
     }
 }

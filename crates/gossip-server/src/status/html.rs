@@ -1,6 +1,7 @@
 //! Renders the pages. maud escapes every interpolated value, and only the style sheet is inserted unescaped.
 
 mod format;
+mod job;
 mod layout;
 mod overview;
 mod progress;

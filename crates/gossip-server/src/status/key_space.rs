@@ -6,7 +6,7 @@ use gossip_common::job::Job;
 use gossip_core::coordination::inspect::FrozenRun;
 use gossip_core::coordination::{Key, ShardId, Stamp};
 
-use super::phase::{ItemSpan, Phase, Tally};
+use super::phase::{Phase, Tally, items_of, parts};
 use super::report::unregistered_phase;
 
 pub(super) const MAX_CELLS: usize = 500;
@@ -64,8 +64,7 @@ pub(super) fn by_items(run: &FrozenRun, job: &Job, now: Stamp) -> Vec<Cell> {
     let ranges: Vec<_> = (0..count).map(|cell| boundary(cell)..boundary(cell + 1)).collect();
     let mut tallies = vec![Tally::default(); ranges.len()];
     for shard in run.leaves() {
-        let parts = ItemSpan::of(job, &shard).map(|span| span.parts(Phase::of(&shard, now)));
-        for (phase, items) in parts.into_iter().flatten() {
+        for (phase, items) in parts(&items_of(job, &shard), &shard, now) {
             let first = ranges.partition_point(|range| range.end <= items.start);
             let cells = ranges[first..].iter().zip(&mut tallies[first..]);
             for (range, tally) in cells.take_while(|(range, _)| range.start < items.end) {

@@ -3,7 +3,7 @@
 use std::ops::{Index, IndexMut, Range};
 use std::time::Duration;
 
-use gossip_common::job::Job;
+use gossip_common::job::{Job, ShardItems};
 use gossip_core::coordination::inspect::ShardRef;
 use gossip_core::coordination::{ShardStatus, Stamp};
 
@@ -21,12 +21,22 @@ pub(super) enum Phase {
     Leased,
     Stuck,
     Parked,
+    /// The items of a job whose shard another kind of worker has completed.
+    NotRun,
 }
 
 impl Phase {
     /// All phases, in the order of a progress bar's segments.
-    pub(super) const ALL: [Phase; 7] =
-        [Phase::Done, Phase::Skipped, Phase::Parked, Phase::Stuck, Phase::Leased, Phase::Waiting, Phase::Cancelled];
+    pub(super) const ALL: [Phase; 8] = [
+        Phase::Done,
+        Phase::Skipped,
+        Phase::NotRun,
+        Phase::Parked,
+        Phase::Stuck,
+        Phase::Leased,
+        Phase::Waiting,
+        Phase::Cancelled,
+    ];
 
     pub(super) fn of(shard: &ShardRef<'_>, now: Stamp) -> Phase {
         match shard.status {
@@ -79,26 +89,36 @@ impl IndexMut<Phase> for Tally {
     }
 }
 
-/// The positions of a job's items in one shard.
-#[derive(Clone, Debug)]
-pub(super) struct ItemSpan {
-    pub(super) processed: Range<u64>,
-    /// The unprocessed items. They have the shard's phase.
-    pub(super) remaining: Range<u64>,
+pub(super) fn items_of(job: &Job, shard: &ShardRef<'_>) -> ShardItems {
+    let cursor = shard.cursor.map(|cursor| (&cursor.key[..], &cursor.token[..]));
+    let is_completed = shard.status == ShardStatus::Done && !shard.skipped;
+    ShardItems::new(job, &shard.range.start, &shard.range.end, cursor, is_completed)
 }
 
-impl ItemSpan {
-    /// Returns `None` if a key is not a position of the job, as after a manual split or checkpoint.
-    pub(super) fn of(job: &Job, shard: &ShardRef<'_>) -> Option<ItemSpan> {
-        let all = job.remaining(&shard.range.start, &shard.range.end, None)?;
-        let next = shard.cursor.map_or(Some(all.start), |cursor| job.position(&cursor.key))?;
-        (all.start..=all.end)
-            .contains(&next)
-            .then_some(ItemSpan { processed: all.start..next, remaining: next..all.end })
+/// Divides the items of a shard by their phase. Of a stuck shard, only the running items are stuck.
+pub(super) fn parts(items: &ShardItems, shard: &ShardRef<'_>, now: Stamp) -> Vec<(Phase, Range<u64>)> {
+    let phase = Phase::of(shard, now);
+    let running = shard.lease.and_then(|(worker, ..)| items.running(worker.as_str())).map(|(positions, _)| positions);
+    let next = items.unfinished.todo.first().map(|todo| todo.start..todo.start + 1);
+    let stuck = running.or(next).filter(|_| phase == Phase::Stuck);
+    let phase = match phase {
+        Phase::Done => Phase::NotRun,
+        Phase::Stuck => Phase::Leased,
+        phase => phase,
+    };
+    let mut parts = Vec::new();
+    let mut start = items.all.start;
+    for range in items.unfinished.ranges() {
+        let stuck_end =
+            stuck.as_ref().filter(|stuck| stuck.start == range.start).map_or(range.start, |stuck| stuck.end);
+        parts.extend([
+            (Phase::Done, start..range.start),
+            (Phase::Stuck, range.start..stuck_end),
+            (phase, stuck_end..range.end),
+        ]);
+        start = range.end;
     }
-
-    /// The processed and the remaining range, each with its phase.
-    pub(super) fn parts(&self, phase: Phase) -> [(Phase, Range<u64>); 2] {
-        [(Phase::Done, self.processed.clone()), (phase, self.remaining.clone())]
-    }
+    parts.push((Phase::Done, start..items.all.end));
+    parts.retain(|(_, positions)| !positions.is_empty());
+    parts
 }

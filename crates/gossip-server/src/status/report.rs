@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use gossip_common::job::Job;
+use gossip_common::job::{Job, Timeline};
 use gossip_core::coordination::inspect::FrozenRun;
 use gossip_core::coordination::{RunId, RunStatus, Stamp, TenantId};
 
-use super::phase::{ItemSpan, Phase, Tally};
+use super::phase::{Phase, Tally, items_of, parts};
 use super::rate::RateWindow;
 
 #[derive(Debug)]
@@ -24,6 +24,8 @@ pub(super) struct RunReport {
     pub(super) limit: Option<u32>,
     /// The job description, if the run is a job. Progress is then counted in items.
     pub(super) job: Option<Job>,
+    /// A job's command and times.
+    pub(super) timeline: Timeline,
     pub(super) is_pool: bool,
     /// Counts items for a job, and shards otherwise.
     pub(super) progress: Tally,
@@ -39,7 +41,9 @@ pub(super) struct RunReport {
 pub(super) enum Problem {
     /// This many items or shards are parked.
     Parked(u64),
-    /// This many shards are stuck.
+    /// This many items of a job are in shards that another kind of worker has completed.
+    NotRun(u64),
+    /// This many items or shards are stuck.
     Stuck(u64),
     /// Work is waiting, but no lease is live.
     NoWorkers,
@@ -52,7 +56,7 @@ impl Problem {
     /// Lower is more urgent. Runs without workers come last, because many may be waiting for their turn.
     pub(super) fn rank(self) -> u8 {
         match self {
-            Problem::Parked(_) | Problem::Stuck(_) => 0,
+            Problem::Parked(_) | Problem::NotRun(_) | Problem::Stuck(_) => 0,
             Problem::Failed => 1,
             Problem::NoWorkers | Problem::Unowned(_) => 2,
         }
@@ -72,7 +76,7 @@ impl RunReport {
             }
         }
         let job = Job::decode(&run.summary.metadata).ok().flatten();
-        let items = job.as_ref().and_then(|job| count_items(job, run, now));
+        let (progress, timeline) = job.as_ref().map_or((shards, Timeline::default()), |job| count_items(job, run, now));
         RunReport {
             tenant: run.tenant.clone(),
             name: run.summary.run.clone(),
@@ -80,9 +84,10 @@ impl RunReport {
             reason: run.summary.reason.clone(),
             changed_at: run.summary.changed_at,
             limit: run.summary.limit,
-            job: job.filter(|_| items.is_some()),
+            job,
+            timeline,
             is_pool: run.summary.pool,
-            progress: items.unwrap_or(shards),
+            progress,
             shards,
             workers: workers.len() as u64,
             rate: None,
@@ -103,6 +108,12 @@ impl RunReport {
         self.status == RunStatus::Active && self.limit == Some(0)
     }
 
+    /// Whether the run can continue only when an operator retries or skips its parked work.
+    pub(super) fn has_only_parked_left(&self) -> bool {
+        let unfinished = self.shards[Phase::Waiting] + self.shards[Phase::Leased] + self.shards[Phase::Stuck];
+        self.status == RunStatus::Active && unfinished == 0 && self.shards[Phase::Parked] > 0
+    }
+
     /// The time until the unfinished work is done, not counting parked work.
     pub(super) fn time_left(&self) -> Option<Duration> {
         let left = self.progress[Phase::Waiting] + self.progress[Phase::Leased] + self.progress[Phase::Stuck];
@@ -112,13 +123,15 @@ impl RunReport {
     /// The most urgent problem comes first.
     pub(super) fn problems(&self) -> impl Iterator<Item = Problem> + use<> {
         let parked = self.progress[Phase::Parked];
-        let stuck = self.shards[Phase::Stuck];
+        let not_run = self.progress[Phase::NotRun];
+        let stuck = self.progress[Phase::Stuck];
         let waiting = self.shards[Phase::Waiting];
         // A worker briefly holds no lease between two shards, so a run that still has a progress rate is not reported
         // as having no workers.
         let is_unattended = self.workers == 0 && self.rate.is_none() && waiting > 0 && !self.name.is_locks();
         [
             (parked > 0).then_some(Problem::Parked(parked)),
+            (not_run > 0).then_some(Problem::NotRun(not_run)),
             (stuck > 0).then_some(Problem::Stuck(stuck)),
             (self.status == RunStatus::Active && is_unattended && !self.is_paused()).then_some(Problem::NoWorkers),
             (self.is_pool && self.workers > 0 && waiting > 0).then_some(Problem::Unowned(waiting)),
@@ -128,26 +141,30 @@ impl RunReport {
         .flatten()
     }
 
-    /// The key for a stable sort of runs that are ordered by name: unfinished runs first, those with problems on top,
-    /// and then ended runs from newest to oldest.
+    /// The key for a stable sort of runs that are ordered by name: runs with workers first, then other unfinished runs, and then
+    /// ended runs from newest to oldest. Unfinished runs with problems come before those without.
     pub(super) fn display_order(&self) -> impl Ord + use<> {
         let ended_at = self.status.is_terminal().then_some(Reverse(self.changed_at));
-        (ended_at, self.problems().next().is_none(), self.status != RunStatus::Active)
+        // A worker briefly holds no lease between two shards.
+        let is_idle = self.workers == 0 && (self.rate.is_none() || self.has_only_parked_left());
+        (ended_at, is_idle, self.problems().next().is_none(), self.status != RunStatus::Active)
     }
 }
 
-/// Returns `None` if a shard's keys are not positions of the job.
-fn count_items(job: &Job, run: &FrozenRun, now: Stamp) -> Option<Tally> {
-    let mut items = Tally::default();
+fn count_items(job: &Job, run: &FrozenRun, now: Stamp) -> (Tally, Timeline) {
+    let mut tally = Tally::default();
+    let mut timeline = Timeline::default();
     for shard in run.leaves() {
-        for (phase, positions) in ItemSpan::of(job, &shard)?.parts(Phase::of(&shard, now)) {
-            items[phase] += positions.end - positions.start;
+        let items = items_of(job, &shard);
+        timeline.add(items.state.usage.as_ref());
+        for (phase, positions) in parts(&items, &shard, now) {
+            tally[phase] += positions.end - positions.start;
         }
     }
     // The shards of a large job are registered in several requests.
-    let unregistered = job.items.checked_sub(items.total())?;
-    items[unregistered_phase(run)] += unregistered;
-    Some(items)
+    let unregistered = job.items.saturating_sub(tally.total());
+    tally[unregistered_phase(run)] += unregistered;
+    (tally, timeline)
 }
 
 /// The phase of a job's items that no shard covers.

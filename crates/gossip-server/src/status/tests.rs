@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use gossip_common::job::{FORMAT, Job, Kind};
+use gossip_common::job::{FORMAT, Job, Kind, Running, ShardState};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::{
@@ -64,7 +64,10 @@ impl Machine {
     }
 
     fn checkpoint(&mut self, lease: &LeaseRef, key: Vec<u8>) {
-        self.apply(Op::Checkpoint { lease: lease.clone(), cursor: Cursor { key: key.into(), token: Vec::new() } });
+        // The record of a job worker of version 0.2.
+        let running = Running { worker: "w".into(), process: 1, items: 2, item: None, since_ms: None, fence: None };
+        let token = ShardState { running: Some(running), ..ShardState::default() }.encode();
+        self.apply(Op::Checkpoint { lease: lease.clone(), cursor: Cursor { key: key.into(), token } });
     }
 
     fn detail(&self) -> RunDetail {
@@ -125,6 +128,7 @@ fn a_job_is_counted_in_items() {
     let mut machine = Machine::new();
     machine.create(job.encode(), &[0, 4_000, 4_001, 7_000, 9_000].map(|position| job.key(position)));
     let lease = machine.acquire("s0", HOUR_MS);
+    machine.checkpoint(&lease, job.key(3_000));
     machine.apply(Op::Complete { lease, cursor: None });
     let lease = machine.acquire("s1", HOUR_MS);
     machine.apply(Op::Park { lease, reason: "exit code 1".into() });
@@ -142,10 +146,30 @@ fn a_job_is_counted_in_items() {
     detail.report.rate = Some(499.9);
     assert_eq!(detail.report.time_left().map(|left| left.as_secs_f64().round()), Some(10.0));
 
-    // With a cursor key that is not an item position, the items cannot be counted.
-    machine.checkpoint(&lease, b"05001x".to_vec());
+    // Only the running batch is stuck, and not the items that wait behind it.
+    machine.now = machine.now.after(STUCK_AFTER.as_millis() as u64);
     let report = machine.detail().report;
-    assert!(report.job.is_none() && report.progress.total() == 4, "{report:?}");
+    assert_eq!(report.problems().collect::<Vec<_>>(), [Problem::Parked(1), Problem::Stuck(2)]);
+    assert_eq!(report.progress[Phase::Leased], 1_997);
+
+    // The checkpoint of another kind of worker says nothing about the items.
+    machine.apply(Op::Complete { lease, cursor: Some(Cursor { key: job.key(6_999).into(), token: Vec::new() }) });
+    let progress = machine.detail().report.progress;
+    assert_eq!((progress[Phase::Done], progress[Phase::NotRun]), (4_000, 2_999));
+}
+
+#[test]
+fn runs_with_workers_come_first() {
+    let mut machine = Machine::new();
+    let reports = ["idle", "busy"].map(|name| {
+        machine.key = key("t", name);
+        machine.create(Vec::new(), &boundaries(1));
+        machine.acquire("s0", if name == "busy" { HOUR_MS } else { 1_000 });
+        machine.now = machine.now.after(1_000);
+        machine.detail().report
+    });
+    assert_eq!(reports[0].problems().collect::<Vec<_>>(), [Problem::NoWorkers]);
+    assert!(reports[1].display_order() < reports[0].display_order());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod access;
 mod http;
+mod jobs;
 
 use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};

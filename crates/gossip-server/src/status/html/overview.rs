@@ -108,6 +108,7 @@ fn run_list(layout: &Layout<'_>, runs: &[&RunReport], page: usize) -> Markup {
 
 fn run_row(layout: &Layout<'_>, run: &RunReport) -> Markup {
     let parked = run.progress[Phase::Parked];
+    let not_run = run.progress[Phase::NotRun];
     let skipped = run.progress[Phase::Skipped];
     html! {
         li {
@@ -120,6 +121,7 @@ fn run_row(layout: &Layout<'_>, run: &RunReport) -> Markup {
                 div.facts {
                     span { (progress::fraction(run)) }
                     @if parked > 0 { span.bad { (format::number(parked)) " " (progress::label(run, Phase::Parked)) } }
+                    @if not_run > 0 { span.bad { (format::number(not_run)) " not run" } }
                     @if skipped > 0 { span { (format::number(skipped)) " skipped" } }
                     @if run.workers > 0 { span { (format::count(run.workers, "worker")) } }
                     @if let Some(rate) = run.rate { span { (format::rate(rate)) } }

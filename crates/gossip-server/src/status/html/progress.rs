@@ -20,7 +20,7 @@ pub(super) fn class(phase: Phase) -> &'static str {
         Phase::Waiting => "waiting",
         Phase::Leased => "leased",
         Phase::Stuck => "stuck",
-        Phase::Parked => "parked",
+        Phase::Parked | Phase::NotRun => "parked",
     }
 }
 
@@ -28,6 +28,7 @@ pub(super) fn class(phase: Phase) -> &'static str {
 pub(super) fn label(run: &RunReport, phase: Phase) -> &'static str {
     match phase {
         Phase::Parked if run.job.is_some() => "failed",
+        Phase::NotRun => "not run",
         Phase::Stuck if run.is_pool => "failing",
         Phase::Waiting if run.name.is_locks() => "free",
         _ => class(phase),
@@ -76,7 +77,11 @@ pub(super) fn badge(run: &RunReport) -> Markup {
         RunStatus::Cancelled => "cancelled",
     };
     html! {
-        @if run.is_paused() {
+        @if run.has_only_parked_left() {
+            span.badge.parked { "only " (label(run, Phase::Parked)) " " (unit(run)) "s left" }
+        } @else if run.status == RunStatus::Done && run.progress[Phase::NotRun] > 0 {
+            span.badge.parked { "incomplete" }
+        } @else if run.is_paused() {
             span.badge.waiting { "paused" }
         } @else {
             span.badge.(colour) { (run.status.name()) }
@@ -111,13 +116,21 @@ pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Mar
             ("parked", "failed", format!("{} failed", format::count(count, "item")))
         }
         Problem::Parked(count) => ("parked", "parked", format!("{} parked", format::count(count, "shard"))),
+        Problem::NotRun(count) => {
+            let items = format::count(count, "item");
+            (
+                "parked",
+                "not run",
+                format!("{items} did not run: a worker other than gossipctl work completed the shard"),
+            )
+        }
         Problem::Stuck(count) if run.is_pool => {
             ("stuck", "failing", format!("{} failing", format::count(count, "item")))
         }
         Problem::Unowned(count) => ("stuck", "no owner", format!("{} without an owner", format::count(count, "item"))),
         Problem::Stuck(count) => {
-            let shards = format::count(count, "shard");
-            ("stuck", "stuck", format!("{shards} without progress for more than {}", format::duration(STUCK_AFTER)))
+            let stuck = format::count(count, unit(run));
+            ("stuck", "stuck", format!("{stuck} without progress for more than {}", format::duration(STUCK_AFTER)))
         }
         Problem::NoWorkers => {
             let waiting = format::count(run.progress[Phase::Waiting], unit(run));

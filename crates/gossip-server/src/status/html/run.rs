@@ -1,22 +1,21 @@
 //! The page of one run: progress, problems, the key space and leases.
 
-use std::ops::Range;
 use std::time::Duration;
 
+use gossip_common::job::item_numbers;
 use gossip_core::coordination::RunStatus;
 use maud::{Markup, html};
 
 use super::layout::Layout;
-use super::{format, progress};
+use super::{format, job, progress};
 use crate::status::cluster::ClusterView;
-use crate::status::detail::{RunDetail, ShardRow, Table};
+use crate::status::detail::{MAX_ROWS, RunDetail, ShardRow, Table};
 use crate::status::key_space::{Cell, Contents};
 use crate::status::phase::Phase;
 use crate::status::report::{Problem, RunReport};
 
-/// Limits on user text that can be many kilobytes long.
+/// The limit on user text that can be many kilobytes long.
 const MAX_TEXT_CHARS: usize = 500;
-const MAX_STDERR_CHARS: usize = 2_000;
 
 /// Up to this many cells are drawn as one row.
 const ONE_ROW: usize = 50;
@@ -35,12 +34,12 @@ pub(in crate::status) fn run(layout: &Layout<'_>, cluster: &ClusterView, detail:
         @if !detail.metadata.is_empty() { p.note { bdi { (format::text_or_hex(&detail.metadata, MAX_TEXT_CHARS)) } } }
         @if run.status == RunStatus::Cancelled && !run.reason.is_empty() { p.note { "Reason: " bdi { (run.reason) } } }
         (summary(run))
-        (problems(layout, detail))
+        (problems(layout, detail, cluster.fence_offset))
         @if !detail.cells.is_empty() { (key_space(detail)) }
         @if detail.leased.total > 0 {
             section #leases {
-                h2 { "Leases " small { (format::number(detail.leased.total)) } }
-                (lease_table(run, &detail.leased.rows, "Expires in"))
+                h2 { @if run.job.is_some() { "Running " } @else { "Leases " } small { (format::number(detail.leased.total)) } }
+                (lease_table(run, &detail.leased.rows, "Expires in", cluster.fence_offset))
                 (omitted(run, &detail.leased))
             }
         }
@@ -68,11 +67,12 @@ fn summary(run: &RunReport) -> Markup {
                     li { i class=(progress::class(phase)) {} (format::number(count)) " " (progress::label(run, phase)) }
                 }
             }
+            (job::command(run))
         }
     }
 }
 
-fn problems(layout: &Layout<'_>, detail: &RunDetail) -> Markup {
+fn problems(layout: &Layout<'_>, detail: &RunDetail, fence_offset: u64) -> Markup {
     let run = &detail.report;
     let shows_all = layout.parameter("problems") == Some("all");
     let table = |table: &Table, render: &dyn Fn(&[ShardRow]) -> Markup| {
@@ -92,10 +92,16 @@ fn problems(layout: &Layout<'_>, detail: &RunDetail) -> Markup {
                     ul.problems.heading { (progress::problem(run, problem, html! {})) }
                     @match problem {
                         Problem::Parked(_) => {
-                            (table(&detail.parked, &|rows| parked_table(run, rows)))
+                            @if run.job.is_some() { (causes(layout, detail, shows_all)) } @else { (table(&detail.parked, &parked_table)) }
                             (parked_hint(run))
                         }
-                        Problem::Stuck(_) => { (table(&detail.stuck, &|rows| lease_table(run, rows, "Expires in"))) }
+                        Problem::NotRun(_) => {
+                            p.note {
+                                "List them with " code { (gossipctl(run)) " run failed " (run.name) }
+                                ". Stop that worker, and run the job again with " code { (gossipctl(run)) " run reset " (run.name) }
+                            }
+                        }
+                        Problem::Stuck(_) => { (table(&detail.stuck, &|rows| lease_table(run, rows, "Expires in", fence_offset))) }
                         Problem::NoWorkers | Problem::Unowned(_) | Problem::Failed => {}
                     }
                 }
@@ -104,8 +110,26 @@ fn problems(layout: &Layout<'_>, detail: &RunDetail) -> Markup {
                         span.badge.stuck { "expired" }
                         span { (format::count(detail.expired.total, "lease")) " expired and not yet taken over" }
                     } }
-                    (table(&detail.expired, &|rows| lease_table(run, rows, "Expired for")))
+                    (table(&detail.expired, &|rows| lease_table(run, rows, "Expired for", fence_offset)))
                 }
+            }
+        }
+    }
+}
+
+fn causes(layout: &Layout<'_>, detail: &RunDetail, shows_all: bool) -> Markup {
+    let run = &detail.report;
+    let (rows, names) = if shows_all { (MAX_ROWS, usize::MAX) } else { (VISIBLE_PROBLEMS, job::VISIBLE_NAMES) };
+    let groups = &detail.causes[..detail.causes.len().min(rows)];
+    let other_causes = (detail.causes.len() - groups.len()) as u64;
+    let omits_items = groups.iter().any(|group| group.failures > group.names.len().min(names) as u64);
+    html! {
+        (job::cause_table(groups, names))
+        @if other_causes > 0 || omits_items {
+            p.note {
+                @if other_causes > 0 { (format::count(other_causes, "rarer cause")) " not shown. " }
+                @if !shows_all { a href=(layout.link_with("problems", "all")) { "Show more" } ". " }
+                "List all items with " code { (gossipctl(run)) " run failed " (run.name) }
             }
         }
     }
@@ -141,36 +165,16 @@ fn omitted(run: &RunReport, table: &Table) -> Markup {
     }
 }
 
-fn parked_table(run: &RunReport, rows: &[ShardRow]) -> Markup {
+fn parked_table(rows: &[ShardRow]) -> Markup {
     html! {
         table.card {
-            thead { tr {
-                @if run.job.is_some() { th { "Item" } th { "Worker" } } @else { th { "Shard" } th { "Range" } th { "Cursor" } }
-                th { "Reason" }
-            } }
+            thead { tr { th { "Shard" } th { "Range" } th { "Cursor" } th { "Reason" } } }
             tbody {
                 @for row in rows {
                     tr {
-                        @if let Some(failure) = &row.failure {
-                            th scope="row" { bdi { (format::truncate(&failure.item, MAX_TEXT_CHARS)) } }
-                            td data-label="Worker" { bdi { (format::truncate(&failure.worker, MAX_TEXT_CHARS)) } }
-                            td.reason data-label="Reason" {
-                                bdi { (format::truncate(&failure.cause.to_string(), MAX_TEXT_CHARS)) }
-                                @if failure.tries == 1 { " after 1 try" } @else { " after " (failure.tries) " tries" }
-                                @if !failure.stderr.is_empty() {
-                                    pre { (format::truncate(&failure.stderr.join("\n"), MAX_STDERR_CHARS)) }
-                                }
-                            }
-                        } @else {
-                            @if let Some(items) = &row.items {
-                                th scope="row" { (positions(&items.remaining)) }
-                                td data-label="Worker" { "–" }
-                            } @else {
-                                th scope="row" { (row.name) }
-                                (position_cells(row))
-                            }
-                            td.reason data-label="Reason" { bdi { (row.reason) } }
-                        }
+                        th scope="row" { (row.name) }
+                        (position_cells(row))
+                        td.reason data-label="Reason" { bdi { (row.reason) } }
                     }
                 }
             }
@@ -178,7 +182,11 @@ fn parked_table(run: &RunReport, rows: &[ShardRow]) -> Markup {
     }
 }
 
-fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Markup {
+/// Shows the fences that commands see.
+fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str, fence_offset: u64) -> Markup {
+    if run.job.is_some() {
+        return job::running_table(rows, deadline_label);
+    }
     let optional = |time: Option<Duration>| time.map_or_else(|| "–".into(), format::duration);
     let item_label = if run.is_pool { "Item" } else { "Lock" };
     html! {
@@ -186,7 +194,6 @@ fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Mark
             thead { tr {
                 th { "Worker" }
                 @if run.never_finishes() { th { (item_label) } }
-                @else if run.job.is_some() { th { "Shard" } th { "Items" } th { "Done" } }
                 @else { th { "Shard" } th { "Range" } th { "Cursor" } }
                 th.number { "Held for" }
                 @if !run.never_finishes() { th.number { "Idle for" } }
@@ -208,7 +215,7 @@ fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Mark
                         td.number data-label="Held for" { (optional(lease.held)) }
                         @if row.item.is_none() { td.number data-label="Idle for" { (optional(lease.idle)) } }
                         td.number data-label=(deadline_label) { (format::duration(lease.deadline)) }
-                        td.number.corner data-label="Fence" { (lease.fence.0) }
+                        td.number.double data-label="Fence" { (lease.fence.0.saturating_add(fence_offset)) }
                     }
                 }
             }
@@ -220,26 +227,8 @@ fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Mark
 fn position_cells(row: &ShardRow) -> Markup {
     let key = |key: &[u8]| html! { bdi { (format::key(key)) } };
     html! {
-        @if let Some(items) = &row.items {
-            @let all = items.processed.start..items.remaining.end;
-            td data-label="Items" { (positions(&all)) }
-            td data-label="Done" {
-                (format::number(items.processed.end - all.start)) " of " (format::number(all.end - all.start))
-            }
-        } @else {
-            td.key data-label="Range" { (key(&row.range.start)) span.muted { ".." } (key(&row.range.end)) }
-            td.key data-label="Cursor" { @if let Some(cursor) = &row.cursor { (key(cursor)) } @else { "–" } }
-        }
-    }
-}
-
-/// Numbers items from 1, like the lines of a list.
-fn positions(items: &Range<u64>) -> String {
-    let first = format::number(items.start.saturating_add(1));
-    if items.end - items.start > 1 {
-        format!("#{first} – #{}", format::number(items.end))
-    } else {
-        format!("#{first}")
+        td.key data-label="Range" { (key(&row.range.start)) span.muted { ".." } (key(&row.range.end)) }
+        td.key data-label="Cursor" { @if let Some(cursor) = &row.cursor { (key(cursor)) } @else { "–" } }
     }
 }
 
@@ -278,7 +267,7 @@ fn cell_class(cell: &Cell) -> &'static str {
 
 fn cell_title(run: &RunReport, cell: &Cell) -> String {
     let contents = match &cell.contents {
-        Contents::Items(items) => positions(items),
+        Contents::Items(items) => item_numbers(items),
         Contents::Shards(name, start) if start.is_empty() => format!("From {name}"),
         Contents::Shards(name, start) => format!("From {name} at {}", format::key(start)),
     };
