@@ -20,15 +20,11 @@ pub(crate) async fn list(client: &Client, consistency: Consistency) -> Result<Re
     let held = locks.iter().filter_map(|lock| {
         let lease = lock.lease.as_ref().filter(|lease| clock < lease.deadline_ms)?;
         let name = String::from_utf8_lossy(&lock.metadata);
+        let fence = lock.fence.saturating_add(client.fence_offset());
         let left = lease.deadline_ms - clock;
         Some((
-            vec![
-                printable(&name),
-                printable(&lease.worker),
-                lock.fence.to_string(),
-                format!("{} left", show::time(left)),
-            ],
-            json!({ "name": name, "worker": lease.worker, "fence": lock.fence, "left_ms": left }),
+            vec![printable(&name), printable(&lease.worker), fence.to_string(), format!("{} left", show::time(left))],
+            json!({ "name": name, "worker": lease.worker, "fence": fence, "left_ms": left }),
         ))
     });
     let (rows, objects): (Vec<_>, Vec<_>) = held.unzip();

@@ -41,14 +41,14 @@ pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {
 /// `cursor` is empty if the command must start at the beginning of the range.
 pub(super) fn of_shard(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
     let range = guard.range();
-    let mut variables = of_lease(guard, Some(guard.lease().fence));
+    let mut variables = of_lease(guard, Some(guard.fence()));
     variables.extend([of_key(START, &range.start), of_key(END, &range.end), of_key(CURSOR, cursor)].concat());
     variables
 }
 
 /// The variables for an item of a pool. `cursor` is empty if none was saved.
 pub(super) fn of_item(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
-    [of_lease(guard, Some(guard.lease().fence)), of_key(CURSOR, cursor)].concat()
+    [of_lease(guard, Some(guard.fence())), of_key(CURSOR, cursor)].concat()
 }
 
 fn of_key(name: &str, key: &[u8]) -> Variables {

@@ -111,7 +111,7 @@ async fn explain_waiting(args: &Lock) -> Infallible {
 /// Returns when the command and all its descendants have exited: how it ended, and whether the lease's deadline stopped it.
 async fn run(client: &Client, args: &Lock, guard: &LeaseGuard, signals: &mut Signals) -> io::Result<(Cause, bool)> {
     let mut deadlines = Deadlines::new(client, guard, worker::notice(args.lease));
-    let (mut supervisor, is_in_our_group) = supervisor::start(client, args, guard.lease().fence, deadlines.current())?;
+    let (mut supervisor, is_in_our_group) = supervisor::start(client, args, guard.fence(), deadlines.current())?;
     let mut ticks = interval(CHECK_INTERVAL);
     let event = loop {
         let request = tokio::select! {
