@@ -47,7 +47,7 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
     // If this process was the last holder, it did not crash; it only lost its lease.
     let crashed = history.running.take().filter(|running| running.process != cx.process);
     history.crashes = history.crashes.saturating_add(u32::from(crashed.is_some()));
-    let mut lease = ShardLease::new(cx, guard, positions.start, history, unfinished);
+    let mut lease = ShardLease::new(cx, guard, &items, positions.start, history, unfinished);
     let crashes = lease.history.crashes;
     if let Some(running) = crashed.filter(|_| crashes >= cx.tries.max(EXCLUSIVE_AFTER + 1)) {
         let batch = positions.start..positions.start.saturating_add(running.items.max(1)).min(positions.end);
@@ -88,6 +88,8 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
 /// Returns the positions to run now, their values, and all unfinished items of the shard.
 fn open(cx: &Context<'_>, guard: &LeaseGuard) -> Option<(Range<u64>, Items, Unsplit)> {
     let grant = guard.grant();
+    // Another kind of worker has not run the items before its checkpoint.
+    grant.cursor.as_ref().is_none_or(|cursor| ShardState::parse(&cursor.token).is_some()).then_some(())?;
     let cursor = grant.cursor.as_ref().map(|cursor| &cursor.key[..]);
     let remaining = cx.job.remaining(&grant.range.start, &grant.range.end, cursor)?;
     let mut unfinished = Unsplit::of(grant.cursor.as_ref(), remaining);
