@@ -114,7 +114,10 @@ fn a_limit_bounds_the_commands_and_zero_pauses() {
     fixture.node.json("run limit r 0");
     until("the lease is released", || fixture.node.json("run progress r")["leased"] == json!(0));
     let done = fixture.file("seen").lines().count();
-    assert_eq!(fixture.node.ctl("run progress r").out, format!("r: {done} of 1,000,000, paused\n"));
+    assert_eq!(
+        fixture.node.ctl("run progress r").out.lines().next(),
+        Some(&*format!("r: {done} of 1,000,000, paused"))
+    );
     assert!(!fixture.folder.path().join("overlap").exists());
     fixture.node.json("run cancel r --reason enough");
     assert!(expect_exit(5, worker.wait_with_output()).1.contains("r was cancelled: enough"));

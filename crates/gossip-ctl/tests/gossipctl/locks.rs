@@ -49,9 +49,10 @@ fn holders_take_turns_with_rising_fences() {
 fn a_held_lock_is_listed_and_differs_from_an_outage() {
     let fixture = Fixture::empty();
     assert_eq!(fixture.node.json("locks")["locks"], json!([]));
-    let mut holder = lock(&fixture, "--worker me", STUBBORN).spawn().unwrap();
+    let mut holder = lock(&fixture, "--worker me", &format!("echo $GOSSIP_FENCE > fence; {STUBBORN}")).spawn().unwrap();
     let pids = fixture.pids(3);
     let listed = &fixture.node.json("locks")["locks"][0];
+    assert_eq!(listed["fence"].to_string(), fixture.file("fence").trim());
     assert_eq!((&listed["name"], &listed["worker"]), (&json!("l"), &json!("me")));
     for flags in ["--no-wait", "--wait 200ms", "--no-wait --worker me"] {
         let (out, err) = expect_exit(252, lock(&fixture, flags, "echo ran").output());

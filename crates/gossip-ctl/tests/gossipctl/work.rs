@@ -30,8 +30,10 @@ fn a_short_shell_script_works_as_a_worker() {
 #[test]
 fn the_exit_code_decides_and_the_environment_describes_the_shard() {
     let fixture = Fixture::with_shards("a:..m b:m..0xff00");
-    let script = r#"env | grep ^GOSSIP_ | sort > "$GOSSIP_SHARD.$GOSSIP_FENCE"
-        case $GOSSIP_SHARD.$GOSSIP_FENCE in
+    // The first lease of a shard has the cluster's offset plus 1.
+    let script = r#"[ -e offset ] || echo $((GOSSIP_FENCE - 1)) > offset; lease=$GOSSIP_SHARD.$((GOSSIP_FENCE - $(cat offset)))
+        env | grep ^GOSSIP_ | sort > "$lease"
+        case $lease in
             a.1) printf 'checkpoint-hex 6b' >&3; exit 75 ;;
             b.*) [ -e fixed ] || { printf 'one\n\033[1;31mno %2000s disk\033[0m\n' . >&2; exit 3; } ;;
         esac"#;
@@ -45,9 +47,7 @@ fn the_exit_code_decides_and_the_environment_describes_the_shard() {
     assert_eq!(ended.status.code(), Some(0), "{:?}", texts(&ended));
 
     let first = fixture.file("a.1");
-    for line in
-        ["RUN=r", "SHARD=a", "WORKER=me", "FENCE=1", "START=", "END=6d", "END_TEXT=m", "CURSOR=", "TENANT=default"]
-    {
+    for line in ["RUN=r", "SHARD=a", "WORKER=me", "START=", "END=6d", "END_TEXT=m", "CURSOR=", "TENANT=default"] {
         assert!(first.contains(&format!("GOSSIP_{line}\n")), "{line}: {first}");
     }
     let second = fixture.file("a.2");
