@@ -1,17 +1,21 @@
-//! The script of the GitHub Action, for pushes.
+//! The script of the GitHub Action.
 
 use crate::sandbox::{Outcome, Sandbox, token};
 use std::fs;
 
 const NO_COMMIT: &str = "0000000000000000000000000000000000000000";
 
-/// The outcome, and the report if the action would upload it.
 fn push(sandbox: &Sandbox, branch: &str, before: &str, after: &str) -> (Outcome, Option<String>) {
+    run(sandbox, "push", branch, before, after)
+}
+
+/// The outcome, and the report if the action would upload it.
+fn run(sandbox: &Sandbox, event: &str, branch: &str, before: &str, after: &str) -> (Outcome, Option<String>) {
     sandbox.git("r", &format!("update-ref refs/remotes/origin/{branch} {after}"));
     sandbox.write("outputs", "");
     let mut script = sandbox.program(concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/action-scan"), "");
     script.env("GITHUB_OUTPUT", sandbox.path("outputs")).env("GITHUB_REF", format!("refs/heads/{branch}")).envs([
-        ("GITHUB_EVENT_NAME", "push"),
+        ("GITHUB_EVENT_NAME", event),
         ("SCAN_PROGRAM", env!("CARGO_BIN_EXE_gossip-scan")),
         ("SCAN_PATH", "r"),
         ("SCAN_RANGE", ""),
@@ -48,4 +52,15 @@ fn an_incomplete_scan_lists_its_findings_and_uploads_nothing() {
     sandbox.write("r/b.7z", b"7z\xbc\xaf\x27\x1c");
     let (outcome, report) = push(&sandbox, "main", NO_COMMIT, &sandbox.commit("r", "prod.env", token(1)));
     assert!(outcome.code == 2 && outcome.stdout.contains("prod.env:1") && report.is_none(), "{outcome:?}");
+}
+
+#[test]
+fn a_pull_request_does_not_replace_the_alerts_of_its_base_branch() {
+    let sandbox = Sandbox::new();
+    sandbox.init("r");
+    let (base, head) = (sandbox.commit("r", "a", "text"), sandbox.commit("r", "new", token(1)));
+    for (event, is_uploaded) in [("pull_request", true), ("pull_request_target", false)] {
+        let (outcome, report) = run(&sandbox, event, "main", &base, &head);
+        assert_eq!((outcome.code, report.is_some()), (1, is_uploaded), "{outcome:?}");
+    }
 }
