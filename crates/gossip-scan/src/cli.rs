@@ -11,7 +11,7 @@ use gossip_scan::bucket::Access;
 use gossip_scan::report::display;
 use gossip_scan::rules::Rules;
 use gossip_scan::scan::DEFAULT_ARCHIVE_DEPTH;
-use gossip_scan::source::history::read_list;
+use gossip_scan::source::history::{RULES_FILE, read_list};
 use std::path::{Path, PathBuf};
 
 /// Finds leaked secrets in files, buckets and git history
@@ -64,7 +64,7 @@ impl RulesArgs {
 
     /// The rules to use, and the file that they come from.
     fn read(&self, folder: Option<&Path>) -> anyhow::Result<(Rules, Option<PathBuf>)> {
-        let in_folder = folder.map(|folder| folder.join(".gitleaks.toml")).filter(|file| file.is_file());
+        let in_folder = folder.map(|folder| folder.join(RULES_FILE)).filter(|file| file.is_file());
         let (rules, file) = match (&self.rules, Self::inline(), in_folder) {
             (Some(name), ..) if name.as_os_str() == "builtin" => (Rules::builtin(false), None),
             (Some(name), ..) if name.as_os_str() == "all" => (Rules::builtin(true), None),

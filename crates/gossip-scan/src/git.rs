@@ -135,9 +135,16 @@ fn hook_variables() -> io::Result<Vec<(&'static str, OsString)>> {
     let mut variables = Vec::new();
     for name in HOOK_PATHS.into_iter().chain(HOOK_OTHERS) {
         let Some(value) = std::env::var_os(name).filter(|value| !value.is_empty()) else { continue };
-        variables.push((name, if HOOK_PATHS.contains(&name) { std::path::absolute(value)?.into() } else { value }));
+        variables.push((name, if HOOK_PATHS.contains(&name) { hook_path(name, &value)?.into() } else { value }));
     }
     Ok(variables)
+}
+
+/// A hook may change to a subfolder, but its index file stays relative to the top folder. A missing index would count as empty.
+fn hook_path(name: &str, value: &OsStr) -> io::Result<PathBuf> {
+    let current = std::env::current_dir()?;
+    let mut paths = current.ancestors().map(|folder| folder.join(value));
+    Ok(paths.find(|path| name != "GIT_INDEX_FILE" || path.exists()).unwrap_or_else(|| current.join(value)))
 }
 
 /// A `git` command, without the settings that mask objects or select another repository.

@@ -240,7 +240,7 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     };
     let report = Report::new(&root, engine.rules().infos());
     let ignore_list = spec.ignore_list(run)?.map(|text| (".gitleaksignore".to_owned(), text));
-    let mut collector = args.output.collector(report, &key, ignore_list, repositories == 1)?;
+    let mut collector = args.output.collector(report, &key, ignore_list, "", repositories == 1)?;
     // Secrets are not stored, so showing them requires the source.
     let source = args.output.show_secrets.then(|| spec.source(run)).transpose()?;
     let scan = Scan {

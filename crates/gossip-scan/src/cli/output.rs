@@ -70,11 +70,13 @@ impl OutputArgs {
     }
 
     /// Reads the baseline, and the working directory's `.gitleaksignore`. `source_list` is the scanned folder's ignore list.
+    /// `working_folder` is the working directory's path in the report: empty, or with a trailing slash.
     pub(super) fn collector(
         &self,
         report: Report,
         key: &SecretKey,
         source_list: Option<(String, String)>,
+        working_folder: &str,
         is_single_repository: bool,
     ) -> anyhow::Result<Collector> {
         if let Some(file) = self.file() {
@@ -87,10 +89,13 @@ impl OutputArgs {
         let mut accepted = Ignored::new(key.clone());
         if let Some(file) = &self.baseline {
             accepted.read_baseline(file).with_context(|| format!("--baseline {}", file.display()))?;
+            if !working_folder.is_empty() {
+                accepted.copy_to(working_folder);
+            }
         }
         let mut warnings = Vec::new();
         for (file, text) in read_ignore_list(Path::new(""))?.iter().chain(&source_list) {
-            let invalid = accepted.read_ignore_list(text);
+            let invalid = accepted.read_ignore_list(text, working_folder);
             warnings.extend(invalid.iter().map(|line| format!("{file}: line {line} is not a fingerprint")));
         }
         let mut collector = Collector::new(report, key.clone(), accepted, is_single_repository);

@@ -12,7 +12,7 @@ use gossip_scan::report::{Format, Report, display};
 use gossip_scan::results::{Plan, Recorder, Results};
 use gossip_scan::scan::{self, Progress, Remaining, Scan};
 use gossip_scan::source::folder::Files;
-use gossip_scan::source::history::{self, History, HistoryOptions};
+use gossip_scan::source::history::{self, History, HistoryOptions, PinnedRepository, RULES_FILE};
 use gossip_scan::source::{self, KeyRange, Options, Source};
 use indicatif::HumanBytes;
 use std::collections::HashSet;
@@ -94,21 +94,34 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
         (loaded, pinning.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))))
     });
     let (engine, rules_file) = loaded?;
+    let has_rules_file = rules_file.is_some();
     let open_results = |path| Results::open(path, &args.source.access());
     let mut results = args.results.as_deref().map(open_results).transpose().context("--results")?;
     let key = results.as_ref().map_or_else(|| SecretKey::new(rand::random()), |results| results.key().clone());
+    let mut working_folder = PathBuf::new();
     let (sources, repositories) = match options {
         Some(options) => {
             let repositories = pinned.unwrap_or_else(|| history::pin(&paths, &options))?;
             let count = repositories.len();
+            working_folder.extend(repositories.first().and_then(PinnedRepository::working_folder));
             let history = History::new(repositories, HistoryOptions { default_rules_file: rules_file, ..options })?;
             (vec![Box::new(history) as Box<dyn Source>], count)
         }
         None => (open_files(args, &paths, rules_file.as_deref())?, 0),
     };
-    let report = Report::new(&std::env::current_dir().unwrap_or_default(), engine.rules().infos());
-    let ignore_list = folder.map(output::read_ignore_list).transpose()?.flatten();
-    let mut collector = args.output.collector(report, &key, ignore_list, repositories == 1)?;
+    let current = std::env::current_dir().unwrap_or_default();
+    let root = current.ancestors().nth(working_folder.components().count()).unwrap_or(&current);
+    let report = Report::new(root, engine.rules().infos());
+    let working_folder = display::path(working_folder.as_os_str().as_encoded_bytes());
+    let ignore_list = folder.filter(|_| working_folder.is_empty()).map(output::read_ignore_list).transpose()?.flatten();
+    let mut collector = args.output.collector(report, &key, ignore_list, &working_folder, repositories == 1)?;
+    if has_rules_file
+        && !working_folder.is_empty()
+        && !args.source.rules.is_explicit()
+        && root.join(RULES_FILE).is_file()
+    {
+        collector.warn(format!("the top folder's {RULES_FILE} applies: to use this folder's, run --staged ."));
+    }
     let progress = Arc::new(Progress::default());
     let scan = Scan {
         engine: &engine,
@@ -169,6 +182,9 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     }
     let report = collector.finish();
     args.output.write(&report)?;
+    if !working_folder.is_empty() && report.findings().next().is_some() {
+        eprintln!("Paths are relative to {}: use the .gitleaksignore there.", display::plain(&root.to_string_lossy()));
+    }
     results.as_mut().map(Results::mark_reported).transpose()?;
     eprintln!(
         "{}, {} read in {:.1} s: {}",
@@ -191,6 +207,7 @@ fn load_engine(args: &ScanArgs, folder: Option<&Path>) -> anyhow::Result<(Engine
 fn history_options(args: &ScanArgs, selection: Selection) -> HistoryOptions {
     HistoryOptions {
         selection,
+        from_top_folder: args.staged && args.paths.is_empty() && args.source.repos.is_none(),
         exclude: args.source.exclude.clone(),
         repository_rules: !args.source.rules.is_explicit(),
         default_rules_file: None,

@@ -12,7 +12,13 @@ impl Engine {
     /// Drops the hits on a line that follows an allow comment. `text` is the file's text, not a decoded one.
     pub(crate) fn drop_after_marks(&self, text: &str, hits: &mut Vec<Hit>) {
         if self.obey_marks && !hits.is_empty() && text.contains(ALLOW_MARK) {
-            hits.retain(|hit| !follows_mark(text, if hit.is_decoded { hit.start } else { hit.secret_range.start }));
+            // A value can be on the line after its name.
+            let is_allowed = |hit: &Hit| {
+                let blanks = text.as_bytes()[hit.start..].iter().take_while(|byte| byte.is_ascii_whitespace()).count();
+                follows_mark(text, hit.start + blanks)
+                    || (!hit.is_decoded && follows_mark(text, hit.secret_range.start))
+            };
+            hits.retain(|hit| !is_allowed(hit));
         }
     }
 }
@@ -21,7 +27,9 @@ impl Engine {
 fn follows_mark(text: &str, at: usize) -> bool {
     let before = &text.as_bytes()[at.saturating_sub(MAX_DISTANCE)..at];
     let line = before.rsplit(|byte| *byte == b'\n').nth(1).unwrap_or_default();
-    let opening = line.iter().take_while(|byte| b" \t#/*;!<-%'{".contains(byte)).count();
+    let line = line.trim_ascii_start();
+    let line = [b"REM ", b"rem "].iter().find_map(|word| line.strip_prefix(*word)).unwrap_or(line);
+    let opening = line.iter().take_while(|byte| b" \t#/*;:!<-%'{(".contains(byte)).count();
     line[opening..].starts_with(ALLOW_MARK.as_bytes())
 }
 

@@ -59,7 +59,7 @@ impl Collector {
     /// Applies the `.gitleaksignore` of the scanned folder to the items that follow. `file` is its name in warnings.
     pub fn use_ignore_list(&mut self, file: &str, text: &str) {
         self.local = Ignored::new(self.key.clone());
-        for line in self.local.read_ignore_list(text) {
+        for line in self.local.read_ignore_list(text, "") {
             self.warn(format!("{file}: line {line} is not a fingerprint"));
         }
         self.accepted_rule_ids.extend(self.local.rule_ids().into_iter().map(str::to_owned));

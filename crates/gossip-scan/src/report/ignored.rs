@@ -96,13 +96,54 @@ fn rounded(entropy: f32) -> Option<u32> {
     (entropy > 0.0).then(|| (entropy * 1e4).round() as u32)
 }
 
+/// A path as an ignore list can hold it: on one line, without leading blanks, and with either kind of slash.
+fn listed_path(path: &str) -> String {
+    display::plain(path).trim_start().replace('\\', "/")
+}
+
+/// The parts of a line in an ignore list.
+struct Fingerprint<'a> {
+    commit: Option<&'a str>,
+    file: &'a str,
+    rule: &'a str,
+    /// The line number or the stable check, as written and parsed.
+    last: (&'a str, Identity),
+}
+
+impl<'a> Fingerprint<'a> {
+    fn parse(line: &'a str) -> Option<Self> {
+        let mut parts = line.trim().rsplitn(3, ':');
+        let (last, rule, file) = (parts.next()?, parts.next()?, parts.next()?);
+        let identity = match last.strip_prefix(STABLE_PREFIX) {
+            Some(check) => Identity::Stable(u32::from_str_radix(check, 16).ok().filter(|_| check.len() == 8)?),
+            None => Identity::Redacted { line: last.parse().ok()?, entropy: None, check: None },
+        };
+        let is_commit = |id: &str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let (commit, file) = match file.split_once(':') {
+            Some((commit, file)) if is_commit(commit) => (Some(commit), file),
+            _ => (None, file),
+        };
+        Some(Self { commit, file: file.strip_prefix("./").unwrap_or(file), rule, last: (last, identity) })
+    }
+}
+
+/// The lines of an ignore list for the files in `folder`, made relative to it. `folder` ends with a slash.
+pub(crate) fn lines_below(list: &str, folder: &str) -> String {
+    let folder = listed_path(folder);
+    let relative = |Fingerprint { commit, file, rule, last: (last, _) }| {
+        let commit = commit.map_or(String::new(), |commit| format!("{commit}:"));
+        Some(format!("{commit}./{}:{rule}:{last}\n", listed_path(file).strip_prefix(&folder)?))
+    };
+    list.lines().filter_map(Fingerprint::parse).filter_map(relative).collect()
+}
+
 impl Ignored {
     pub fn new(key: SecretKey) -> Self {
         Self { key, entries: HashMap::new() }
     }
 
     fn insert(&mut self, file: &str, rule: &str, scope: Scope, identity: Identity) {
-        let file = file.strip_prefix("./").unwrap_or(file).to_owned();
+        let file = listed_path(file.strip_prefix("./").unwrap_or(file));
         let rules = self.entries.entry(file).or_default();
         // The model finds most of the credentials in curl commands.
         for rule in [rule].into_iter().chain(rule.starts_with("curl-auth-").then_some("generic-api-key")) {
@@ -154,36 +195,37 @@ impl Ignored {
         Ok(())
     }
 
-    /// Reads a `.gitleaksignore`, which has one fingerprint on each line. Returns the numbers of the invalid lines,
-    /// whose text may be a secret.
-    pub fn read_ignore_list(&mut self, text: &str) -> Vec<usize> {
+    /// Also applies the entries to the same paths below `folder`, which ends with a slash.
+    pub fn copy_to(&mut self, folder: &str) {
+        for (file, rules) in self.entries.clone() {
+            let copies = self.entries.entry(listed_path(&format!("{folder}{file}"))).or_default();
+            rules.into_iter().for_each(|(rule, entries)| copies.entry(rule).or_default().extend(entries));
+        }
+    }
+
+    /// Reads a `.gitleaksignore`, which has one fingerprint on each line, and puts `folder` before its paths. Returns the
+    /// numbers of the invalid lines, whose text may be a secret.
+    ///
+    /// A path can start with `#`, so such a line is a comment only for the files that do not have that name.
+    pub fn read_ignore_list(&mut self, text: &str, folder: &str) -> Vec<usize> {
         let mut invalid = Vec::new();
-        for (line, position) in
-            text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
-        {
-            let mut parts = line.rsplitn(3, ':');
-            let identify = |last: &str| match last.strip_prefix(STABLE_PREFIX) {
-                Some(check) => u32::from_str_radix(check, 16).ok().filter(|_| check.len() == 8).map(Identity::Stable),
-                None => last.parse().ok().map(|line| Identity::Redacted { line, entropy: None, check: None }),
-            };
-            let (Some(identity), Some(rule), Some(file)) =
-                (parts.next().and_then(identify), parts.next(), parts.next())
-            else {
-                invalid.push(position);
-                continue;
-            };
-            let is_commit = |id: &str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-            let (scope, file) = match file.split_once(':') {
-                Some((commit, file)) if is_commit(commit) => (Scope::Commit(commit.to_owned()), file),
-                _ => (Scope::Anywhere, file),
-            };
-            self.insert(&file.replace('\\', "/"), rule, scope, identity);
+        for (line, position) in text.lines().map(str::trim).zip(1..) {
+            match Fingerprint::parse(line) {
+                Some(Fingerprint { commit, file, rule, last: (_, identity) }) => {
+                    let scope = commit.map_or(Scope::Anywhere, |commit| Scope::Commit(commit.to_owned()));
+                    self.insert(&format!("{folder}{file}"), rule, scope, identity);
+                }
+                None if line.is_empty() || line.starts_with('#') => {}
+                None => invalid.push(position),
+            }
         }
         invalid
     }
 
+    /// The ids that the entries use, without those of lines that may be comments.
     pub(super) fn rule_ids(&self) -> BTreeSet<&str> {
-        self.entries.values().flat_map(HashMap::keys).map(String::as_str).collect()
+        let entries = self.entries.iter().filter(|(file, _)| !file.starts_with('#') && !file.contains("/#"));
+        entries.flat_map(|(_, rules)| rules.keys()).map(String::as_str).collect()
     }
 
     /// Whether a finding in the file `name` is accepted under its rule id or one of the `aliases`.
@@ -191,7 +233,8 @@ impl Ignored {
     /// With `by_commit`, only entries that specify the finding's commit are considered. Use it for a `name` that is
     /// ambiguous without the commit.
     pub(super) fn contains(&self, name: &Key, found: &Found, aliases: &[String], by_commit: bool) -> bool {
-        let Some(rules) = self.entries.get(display::place(name, found).as_ref()) else { return false };
+        let rules = (!self.entries.is_empty()).then(|| self.entries.get(&listed_path(&display::place(name, found))));
+        let Some(rules) = rules.flatten() else { return false };
         let own = found.commit.as_ref().map_or(Scope::CurrentFiles, |commit| Scope::Commit(commit.id.clone()));
         let scopes = [own, Scope::Anywhere];
         let redacted = |entropy, check| Identity::Redacted { line: found.start_line, entropy, check };

@@ -25,12 +25,16 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+/// The name of a repository's own rules.
+pub const RULES_FILE: &str = ".gitleaks.toml";
 /// A repository with fewer remaining commits is not split, because the second worker must clone it again.
 const MIN_COMMITS_TO_SPLIT: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct HistoryOptions {
     pub selection: Selection,
+    /// Scan the staged changes of a folder's whole repository, with paths relative to its top folder.
+    pub from_top_folder: bool,
     /// Patterns in `.gitignore` syntax, relative to each repository.
     pub exclude: Vec<String>,
     /// Use each repository's `.gitleaks.toml`, if it has one.

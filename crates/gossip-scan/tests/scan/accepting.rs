@@ -37,3 +37,58 @@ fn unreadable_files_and_empty_folders_are_explained() {
     assert!(sandbox.expect("", "tmp mount", 0, &[]).stderr.contains("mount: nothing was scanned"));
     assert!(!sandbox.expect("", "tmp", 0, &[]).stderr.contains("warning"));
 }
+
+#[test]
+fn the_printed_fingerprints_work_for_any_file_name() {
+    let sandbox = Sandbox::new();
+    for name in ["#notes#", " a", "a\\b", "a\nb", "a\tb", "c:d", "é"] {
+        sandbox.write(&format!("src/{name}"), token(1));
+    }
+    let report = sandbox.scan("src", "").stdout;
+    for label in ["  fingerprint: ", "stable fingerprint: "] {
+        let lines: Vec<_> = report.lines().filter_map(|line| Some(line.split_once(label)?.1)).collect();
+        assert_eq!(lines.len(), 7, "{report}");
+        sandbox.write("src/.gitleaksignore", format!("# see host:port:80\n{}", lines.join("\n")));
+        assert!(!sandbox.expect("src", "", 0, &[]).stderr.contains("warning"));
+    }
+    sandbox.write("src/.gitleaksignore", "#plain:token:1\n# plain:token:1\n");
+    sandbox.write("src/plain", token(1));
+    sandbox.expect("src", "plain", 1, &["plain:1"]);
+}
+
+#[test]
+fn staged_in_a_subfolder_scans_the_whole_commit() {
+    let sandbox = Sandbox::new();
+    sandbox.init("r");
+    sandbox.write("r/a", token(1));
+    sandbox.write("r/sub/deep/a", token(2));
+    sandbox.git("r", "add .");
+    assert!(!sandbox.expect("r/sub/deep", "--staged", 1, &["a:1", "sub/deep/a:1"]).stderr.contains("warning"));
+    sandbox.expect("r/sub", "--staged .", 1, &["deep/a:1"]);
+    // Git passes its index to a hook as a relative path.
+    let hooked = sandbox.command("r/sub", "--staged").env("GIT_INDEX_FILE", ".git/index").output().expect("it runs");
+    assert_eq!(hooked.status.code(), Some(1));
+
+    // A subfolder's list and baseline stay relative to it.
+    sandbox.scan("r/sub", ". --report-path ../../baseline.json");
+    sandbox.expect("r/sub", "--staged --baseline ../../baseline.json", 1, &["a:1"]);
+    sandbox.write("r/sub/deep/.gitleaksignore", "a:token:1");
+    sandbox.expect("r/sub/deep", "--staged", 1, &["a:1"]);
+
+    // The top folder's list applies to every scan of the repository.
+    sandbox.write("r/.gitleaksignore", "sub/deep/a:token:1");
+    sandbox.expect("r/sub", "--staged", 1, &["a:1"]);
+    sandbox.expect("r/sub", "--staged .", 0, &[]);
+    sandbox.git("r", "commit -q -m add");
+    sandbox.expect("r/sub", "--history", 0, &[]);
+    sandbox.write("r/.gitleaksignore", "deep/a:token:1");
+    sandbox.expect("r/sub", "--history", 1, &["deep/a:1"]);
+}
+
+#[test]
+fn a_comment_before_a_name_applies_to_a_value_on_the_next_line() {
+    let sandbox = Sandbox::new();
+    let value = ["x8Kq2Vm7Zt4R", "w9Lc3Hn6"].concat();
+    sandbox.write("src/a.yaml", format!("# gitleaks:allow\npassword: >-\n  {value}\napi_key: >-\n  {value}\n"));
+    sandbox.expect("src", "--rules builtin", 1, &["a.yaml:4"]);
+}

@@ -9,6 +9,7 @@ use crate::text;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::convert::Infallible;
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,8 @@ pub struct PinnedRepository {
     /// Avoids spawning a git process in a scan of staged changes. Such a scan is never distributed.
     #[serde(skip)]
     pub(super) layout: Option<Layout>,
+    #[serde(skip)]
+    working_folder: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,11 @@ impl PinnedRepository {
         self.pins.as_ref().err().map(String::as_str)
     }
 
+    /// With [`HistoryOptions::from_top_folder`], the path of the given folder in the repository. It ends with a slash.
+    pub fn working_folder(&self) -> Option<&Path> {
+        self.working_folder.as_deref()
+    }
+
     pub fn has_credentials(&self) -> bool {
         matches!(&self.location, Location::Url(remote) if remote.has_credentials())
     }
@@ -53,7 +61,7 @@ impl PinnedRepository {
     fn folder(folder: &Path, pins: Result<Pins, String>) -> Self {
         let absolute = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
         let location = Location::Folder(Key(absolute.into_os_string().into_vec()));
-        Self { name: Key(display_prefix(folder)), location, pins, layout: None }
+        Self { name: Key(display_prefix(folder)), location, pins, layout: None, working_folder: None }
     }
 }
 
@@ -107,7 +115,7 @@ pub fn pin(paths: &[PathBuf], options: &HistoryOptions) -> io::Result<Vec<Pinned
     let mut names = HashSet::new();
     let mut identities = HashSet::new();
     let threads = CONCURRENT_PINS.min(candidates.len());
-    let work = |(): &mut (), candidate| pin_one(candidate, &options.selection);
+    let work = |(): &mut (), candidate| pin_one(candidate, options);
     let keep = |(pinned, identity): (PinnedRepository, Option<_>)| {
         if names.insert(pinned.name.clone()) && identity.is_none_or(|identity| identities.insert(identity)) {
             repositories.push(pinned);
@@ -126,13 +134,14 @@ fn has_enclosing_repository(folder: &Path) -> bool {
 /// The common git directory, the folder within the repository, and the work tree if the selection depends on it.
 type Identity = (PathBuf, Vec<u8>, Option<PathBuf>);
 
-fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Option<Identity>) {
+fn pin_one(candidate: Candidate, options: &HistoryOptions) -> (PinnedRepository, Option<Identity>) {
+    let selection = &options.selection;
     let is_root = matches!(candidate, Candidate::Root(_));
     match candidate {
         Candidate::Url(remote) => {
             let pins = remote.pin().map_err(cannot_read);
             let name = Key(format!("{}/", remote.url().trim_end_matches('/')).into_bytes());
-            (PinnedRepository { name, location: Location::Url(remote), pins, layout: None }, None)
+            (PinnedRepository { name, location: Location::Url(remote), pins, layout: None, working_folder: None }, None)
         }
         Candidate::Unreadable(folder, reason) => (PinnedRepository::folder(&folder, Err(reason)), None),
         Candidate::Folder(folder) | Candidate::Root(folder) => match Repository::open(&folder) {
@@ -140,8 +149,16 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
             Ok(repository) if is_root && !repository.prefix.is_empty() => {
                 (PinnedRepository::folder(&folder, Err("git cannot read the repository: it is damaged".into())), None)
             }
-            Ok(repository) => {
-                let mut pinned = PinnedRepository::folder(&folder, repository.pin(selection).map_err(cannot_read));
+            Ok(mut repository) => {
+                let pins = repository.pin(selection).map_err(cannot_read);
+                let mut pinned = if options.from_top_folder && !repository.prefix.is_empty() {
+                    let prefix = PathBuf::from(OsString::from_vec(std::mem::take(&mut repository.prefix)));
+                    let top = folder.join(prefix.components().map(|_| "..").collect::<PathBuf>());
+                    let pinned = PinnedRepository::folder(&top, pins);
+                    PinnedRepository { name: Key::default(), working_folder: Some(prefix), ..pinned }
+                } else {
+                    PinnedRepository::folder(&folder, pins)
+                };
                 pinned.layout = (*selection == Selection::Staged).then(|| repository.layout());
                 let work_tree = folder.canonicalize().ok().filter(|_| *selection != Selection::All);
                 (pinned, Some((repository.common_dir, repository.prefix, work_tree)))

@@ -1,10 +1,11 @@
 //! One open repository: its entries, and the changes of each.
 
-use super::Settings;
 use super::pinned::{Location, PinnedRepository};
+use super::{RULES_FILE, Settings};
 use crate::engine::Engine;
 use crate::git::{Change, Kind, Object, Pins, Renames, Repository, Selection, Target};
 use crate::item::{Item, Key, Revision, RuleInfo, Version};
+use crate::report::{display, ignored};
 use crate::rules::Rules;
 use crate::source::{Blob, BlobCache, Blobs, ChangeSet, Stream, Versions};
 use crate::text;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 const INDEX: &str = "index";
-const RULES_FILE: &str = ".gitleaks.toml";
+const IGNORE_FILE: &str = ".gitleaksignore";
 /// The Git LFS specification limits pointer files to this size.
 const MAX_LFS_POINTER: u64 = 1_024;
 
@@ -196,11 +197,16 @@ impl OpenRepository {
 
     /// Builds the repository's first entry, which carries its ignore list and warnings.
     fn describe(&self) -> io::Result<Revision> {
-        let ignore_list = self.read_file(Path::new(".gitleaksignore"))?;
-        let mut revision = Revision {
-            ignore_list: ignore_list.map(|bytes| text::whole(&bytes).map(String::from)).transpose()?,
-            ..Revision::default()
-        };
+        let read = |name: &Path| self.read_file(name)?.map(|bytes| text::whole(&bytes).map(String::from)).transpose();
+        let mut revision = Revision { ignore_list: read(Path::new(IGNORE_FILE))?, ..Revision::default() };
+        let top: PathBuf = path(&self.git.prefix).components().map(|_| "..").collect();
+        if !self.git.prefix.is_empty()
+            && let Some(list) = read(&top.join(IGNORE_FILE))?
+        {
+            let own = revision.ignore_list.unwrap_or_default();
+            let inherited = ignored::lines_below(&list, &display::path(&self.git.prefix));
+            revision.ignore_list = Some(format!("{own}\n{inherited}"));
+        }
         if let Some(engine) = &self.engine {
             revision.warnings.clone_from(&engine.rules().warnings);
             // The report needs these rules to detect unknown rule ids in the ignore list.
