@@ -179,8 +179,8 @@ fn scan_layer(
         }
         let mut hits = scanner.scan(place, &Part::whole(&decoded.text));
         if layer < MAX_LAYERS {
-            let mut deeper = scan_layer(scanner, place, &decoded.text, None, Some(&decoded), &hits, layer + 1);
-            hits.append(&mut deeper);
+            let deeper = scan_layer(scanner, place, &decoded.text, None, Some(&decoded), &hits, layer + 1);
+            scanner.add_decoded(&mut hits, deeper);
         }
         // Unescaping changes the text of a secret that was already found, so any overlapping hit is a duplicate.
         let earlier = Coverage::new(found.iter().chain(plain).filter(|_| kind == Kind::Escapes));

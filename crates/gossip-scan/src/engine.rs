@@ -9,7 +9,6 @@ mod overlap;
 mod tables;
 
 pub(crate) use lines::Lines;
-pub(crate) use overlap::add_decoded;
 
 use crate::assignment::table::OpenTable;
 use crate::confidence::{Confidence, Evidence, Reason};
@@ -148,6 +147,11 @@ pub struct Scanner<'e> {
 impl Scanner<'_> {
     pub(crate) fn into_scratch(self) -> Scratch {
         self.scratch
+    }
+
+    /// Adds the hits in decoded text, so that each secret is reported once.
+    pub(crate) fn add_decoded(&self, plain: &mut Vec<Hit>, decoded: Vec<Hit>) {
+        overlap::add_decoded(self.engine.rules.as_slice(), plain, decoded);
     }
 
     /// Applies the rules that match only a path.

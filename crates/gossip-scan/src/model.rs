@@ -4,6 +4,7 @@ mod candidate;
 mod exclusions;
 mod features;
 mod random;
+mod randomness;
 mod trees;
 mod vocabulary;
 mod well_known;
@@ -16,7 +17,7 @@ use std::ops::Range;
 pub(crate) use candidate::{Kind, starts_table};
 pub(crate) use exclusions::is_encrypted_or_public;
 pub use features::Features;
-pub(crate) use random::is_random;
+pub(crate) use randomness::is_random;
 
 const MAX_SCORE: u8 = 99;
 

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// Increase this whenever the same content and rules can produce different findings. Stored results of another
 /// version are not reused.
-pub const ENGINE_VERSION: u32 = 7;
+pub const ENGINE_VERSION: u32 = 8;
 /// The default maximum depth of nested archives.
 pub const DEFAULT_ARCHIVE_DEPTH: u32 = 8;
 

@@ -21,8 +21,8 @@ pub(super) fn pieces(text: &str, is_quoted_printable: bool) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut end = 0;
     for start in memchr::memchr3_iter(b'%', b'\\', if is_quoted_printable { b'=' } else { b'%' }, bytes) {
-        if let Some(soft_break) = ["=\n", "=\r\n"].iter().find(|soft_break| text[start..].starts_with(**soft_break)) {
-            end = start + soft_break.len();
+        if let Some(length) = soft_break(&bytes[start..]) {
+            end = start + length;
             pieces.push(Piece::new(start..end, String::new()));
             continue;
         }
@@ -33,6 +33,12 @@ pub(super) fn pieces(text: &str, is_quoted_printable: bool) -> Vec<Piece> {
         pieces.push(Piece::new(start..end, character.into()));
     }
     pieces
+}
+
+/// The length of the soft line break at the start of `text`. A mail server may add blanks before the line end.
+fn soft_break(text: &[u8]) -> Option<usize> {
+    let blanks = text.strip_prefix(b"=")?.iter().take_while(|byte| b" \t\r".contains(byte)).count();
+    (text.get(blanks + 1) == Some(&b'\n')).then_some(blanks + 2)
 }
 
 /// The length of the escape sequence at the start of `text`, and its character.

@@ -58,7 +58,7 @@ pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
 
 /// Adds the hits in decoded text. Where a value was found both before and after decoding, the model's hit is dropped.
 /// Of two built-in rules, the one that recognizes the decoded secret reports it.
-pub(crate) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec<Hit>) {
+pub(super) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec<Hit>) {
     if decoded.is_empty() {
         return;
     }

@@ -12,7 +12,7 @@ const TEMPLATES: [&str; 11] = ["%1$", "%env(", "${", "{{", "$(", "<%", "%(", "#{
 const REFERENCES: [&str; 4] = ["vault:", "op://", "arn:aws", "urn:"];
 const CONSTANTS: [&str; 10] =
     ["true", "false", "null", "none", "undefined", "string", "string!", "required", "function", "self"];
-const ENCRYPTED: [&str; 13] = [
+const ENCRYPTED: [&str; 18] = [
     // Jasypt, SOPS and eyaml, Spring Cloud, Ansible, ejson, dotenvx.
     "ENC(",
     "ENC[",
@@ -27,20 +27,40 @@ const ENCRYPTED: [&str; 13] = [
     "AQECAH",
     "LS0tLS1CRUdJTiBQR1AgTUVTU0FHRS",
     "JEFOU0lCTEVfVkFVTF",
-    // WebLogic.
+    // In base64: armored age, and the AWS Encryption SDK.
+    "LS0tLS1CRUdJTiBBR0UgRU5DUllQVEVE",
+    "AYADe",
+    // Windows' DPAPI, in base64 and hexadecimal.
+    "AQAAANCMnd8BFdERjHoAwE",
+    "01000000d08c9ddf0115d111",
+    // WebLogic and Liberty.
     "{AES",
+    "{aes}",
 ];
-const PUBLIC: [&str; 10] = [
+const PUBLIC: [&str; 21] = [
     // A certificate and public keys, as PEM in base64.
     "LS0tLS1CRUdJTiBDRVJUSUZJQ0FUR",
     "LS0tLS1CRUdJTiBQVUJMSUMgS0VZ",
     "LS0tLS1CRUdJTiBSU0EgUFVCTElDIEtFW",
-    // Public keys in DER and in SSH's format.
-    "MIIBIjANBgkqhkiG9w0BAQEFAAOC",
+    "LS0tLS1CRUdJTiBQR1AgUFVCTElD",
+    // Short public keys in DER: RSA-1024, P-256, P-384, P-521 and Curve25519.
+    "MIGfMA0GCSqGSIb3DQEBAQUAA4G",
     "MFkwEwYHKoZIzj0CAQ",
+    "MHYwEAYHKoZIzj0CAQ",
+    "MIGbMBAGByqGSM49AgEG",
+    "MCowBQYDK2V",
+    // Public keys of SSH: the line, the line in base64, and the key alone.
+    "ssh-rsa AAAA",
+    "ssh-ed25519 AAAA",
+    "ecdsa-sha2-nistp",
+    "c3NoLXJzYSBBQUFB",
+    "c3NoLWVkMjU1MTkgQUFB",
     "AAAAB3NzaC1yc2E",
     "AAAAC3NzaC1lZDI1NTE5",
     "AAAAE2VjZHNhLXNoYTI",
+    // Publishable keys of payment services.
+    "pk_live_",
+    "pk_test_",
     // NTLM's first two messages. The third is derived from the password.
     "TlRMTVNTUAAB",
     "TlRMTVNTUAAC",
@@ -112,6 +132,30 @@ const EXCLUSIONS: &[Exclusion] = &[
         near_miss: "Authorization: NTLM TlRMTVNTUAAD¤",
     },
     Exclusion {
+        name: "certificate or RSA public key in DER",
+        applies: |found| is_public_der(found.value),
+        example: "password=MIIDdTCCAl2g¤",
+        near_miss: "password=MIIEvQIBADANBgkqhkiG9w0BAQEFAASC¤",
+    },
+    Exclusion {
+        name: "public key of age",
+        applies: |found| found.value.len() == 62 && found.value.starts_with("age1"),
+        example: "secret: age1§§qzx8kq2vm7zt4rw9lc",
+        near_miss: "secret: age1§",
+    },
+    Exclusion {
+        name: "encrypted by Google Cloud KMS",
+        applies: |found| found.value.len() >= 100 && found.value.starts_with("CiQA") && is_base64(found.value),
+        example: "password: CiQA¤¤¤¤¤",
+        near_miss: "password: CiQA¤",
+    },
+    Exclusion {
+        name: "encrypted by Mule",
+        applies: |found| is_enclosed_base64(found.value, "![", ']', 24),
+        example: "password: '![¤¤]'",
+        near_miss: "password: '![¤¤'",
+    },
+    Exclusion {
         name: "SealedSecret",
         applies: is_sealed,
         example: "password: AgB¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤¤=",
@@ -119,7 +163,7 @@ const EXCLUSIONS: &[Exclusion] = &[
     },
     Exclusion {
         name: "encrypted by Maven or Jenkins",
-        applies: |found| is_encrypted_by_maven(found.value),
+        applies: |found| is_enclosed_base64(found.value, "{", '}', 44),
         example: "<password>{¤¤¤}</password>",
         near_miss: "<password>{¤}</password>",
     },
@@ -203,7 +247,7 @@ pub(super) fn is_excluded(text: &str, found: &Assignment) -> bool {
 
 /// Whether a value's own format shows that it is meant to be published.
 pub(crate) fn is_encrypted_or_public(value: &str) -> bool {
-    starts_with_any(value, &ENCRYPTED) || starts_with_any(value, &PUBLIC) || is_account(value)
+    starts_with_any(value, &ENCRYPTED) || starts_with_any(value, &PUBLIC) || is_public_der(value) || is_account(value)
 }
 
 fn starts_with_any(value: &str, starts: &[&str]) -> bool {
@@ -218,19 +262,26 @@ fn is_base64(text: &str) -> bool {
     text.len().is_multiple_of(4) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte))
 }
 
-fn is_encrypted_by_maven(value: &str) -> bool {
-    let encoded = value.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or_default();
-    encoded.len() >= 44 && is_base64(encoded)
+fn is_enclosed_base64(value: &str, opening: &str, closing: char, min_length: usize) -> bool {
+    let encoded = value.strip_prefix(opening).and_then(|rest| rest.strip_suffix(closing)).unwrap_or_default();
+    encoded.len() >= min_length && is_base64(encoded)
 }
 
-/// A sealed value starts with the length of its encrypted session key, 512, and is longer than that key.
+/// Both start with a sequence inside a sequence. A private key has its version number there.
+fn is_public_der(value: &str) -> bool {
+    let inner = value.as_bytes().strip_prefix(b"MII").and_then(|rest| rest.get(2..)).unwrap_or_default();
+    matches!(inner, [b'D' | b'T' | b'j' | b'z', rest @ ..]
+        if rest.starts_with(b"CC") || rest.starts_with(b"ANBgkqhkiG9w0BAQEFAAOC"))
+}
+
+/// A sealed value starts with the length of its encrypted session key, 512 or 256, and is longer than that key.
 /// Real tokens can start alike, so a shorter value counts only near `encryptedData`.
 fn is_sealed(Candidate { before, value, .. }: &Candidate<'_>) -> bool {
     let near = &before.as_bytes()[before.len().saturating_sub(MAX_SEALED_DISTANCE)..];
     let is_complete = || value.len() >= 708 && matches!(value.as_bytes()[2], b'A'..=b'D') && is_base64(value);
     value.len() > 300
-        && value.starts_with("Ag")
-        && (is_complete() || memchr::memmem::find(near, b"encryptedData").is_some())
+        && starts_with_any(value, &["Ag", "AQ"])
+        && ((value.starts_with("Ag") && is_complete()) || memchr::memmem::find(near, b"encryptedData").is_some())
 }
 
 /// On Ethereum, a token is a contract, and is identified by its address.

@@ -1,6 +1,7 @@
 //! The inputs of the model. Changing one requires retraining.
 
 use super::candidate::file_name;
+use super::randomness::is_random;
 use super::vocabulary::{self, Vocabulary, has_extension, normalize};
 use super::words::{self, class, count_triples};
 use crate::assignment::{self, Assignment, Syntax};
@@ -81,7 +82,10 @@ impl Features {
         this.flag("json", has_extension(path, "json"));
         this.flag("yaml", has_extension(path, "yml yaml"));
         this.flag("web_page", has_extension(path, "html htm"));
-        this.words(&vocabulary::PATH, &normalize(path.as_bytes()));
+        for (feature, is_present) in vocabulary::PATH.search(&normalize(path.as_bytes())) {
+            // A random value is not a translated label.
+            this.flag(feature, is_present && !(feature == "path_translation" && is_random(value)));
+        }
         this
     }
 
@@ -346,6 +350,6 @@ pub(super) fn is_password_hash(value: &str) -> bool {
 }
 
 /// The letter that people replace with a digit or symbol, as in `p@ssw0rd`.
-fn substituted_letter(byte: u8) -> u8 {
+pub(super) fn substituted_letter(byte: u8) -> u8 {
     b"4@310$5".iter().position(|other| *other == byte).map_or(byte, |index| b"aaeioss"[index])
 }

@@ -12,6 +12,7 @@ const FILLERS: &str = "my your our the an some any new old other another test te
     correct default dev local private public value string here is this not real id oauth consumer refresh session jwt \
     basic proxy server hello world abc xyz def change me goes";
 const MAX_WORD: usize = 14;
+const WORD_START: usize = 26;
 
 static DICTIONARY: LazyLock<WordSet> = LazyLock::new(|| WordSet::new(WORDS));
 static FILLER_SET: LazyLock<WordSet> = LazyLock::new(|| WordSet::new(FILLERS));
@@ -25,6 +26,41 @@ static TRIPLES: LazyLock<Vec<u8>> = LazyLock::new(|| {
     }
     counts
 });
+
+/// For each letter, and last for the start of a word, the probability of each next letter.
+///
+/// Half of it comes from the dictionary. The other half only alternates vowels and consonants, as other languages do too.
+static NEXT_LETTER: LazyLock<[[f64; 26]; 27]> = LazyLock::new(|| {
+    let mut counts = [[0u32; 26]; 27];
+    for word in WORDS.split_ascii_whitespace() {
+        let mut previous = WORD_START;
+        for letter in word.bytes().map(|byte| usize::from(byte - b'a')) {
+            counts[previous][letter] += 1;
+            previous = letter;
+        }
+    }
+    let is_vowel = |letter: usize| b"aeiouy".contains(&(b'a' + letter as u8));
+    std::array::from_fn(|previous| {
+        let vowel = if previous == WORD_START {
+            0.3
+        } else if is_vowel(previous) {
+            0.15
+        } else {
+            0.65
+        };
+        let total = f64::from(counts[previous].iter().sum::<u32>());
+        std::array::from_fn(|next| {
+            let alternating = if is_vowel(next) { vowel / 6.0 } else { (1.0 - vowel) / 20.0 };
+            f64::midpoint(f64::from(counts[previous][next]) / total, alternating)
+        })
+    })
+});
+
+/// The probability of a letter after another one, or at the start of a word.
+pub(super) fn letter_probability(previous: Option<u8>, letter: u8) -> f64 {
+    let index = |letter: u8| usize::from(letter.to_ascii_lowercase() - b'a');
+    NEXT_LETTER[previous.map_or(WORD_START, index)][index(letter)]
+}
 
 fn triple_index(letters: &[u8]) -> usize {
     letters.iter().fold(0, |index, letter| index * 26 + usize::from(letter.to_ascii_lowercase() - b'a'))

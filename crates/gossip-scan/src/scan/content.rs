@@ -3,7 +3,7 @@
 use super::Scan;
 use crate::archive;
 use crate::decode;
-use crate::engine::{self, Hit, Scanner, Scratch};
+use crate::engine::{Hit, Scanner, Scratch};
 use crate::item::{Found, Item, REDACTED, Text, secret_check};
 use crate::rules::FileContext;
 use crate::source::{Stream, reason};
@@ -48,7 +48,7 @@ impl Scan<'_> {
             if part.raw.iter().any(|byte| *byte != 0) {
                 hits.append(&mut scanner.scan(place, &part));
                 let decoded = decode::scan(scanner, place, &part, &mut hits);
-                engine::add_decoded(self.engine.rules().as_slice(), &mut hits, decoded);
+                scanner.add_decoded(&mut hits, decoded);
                 self.engine.drop_after_marks(part.text, &mut hits);
             }
             hits.sort_by_key(|hit| hit.start);

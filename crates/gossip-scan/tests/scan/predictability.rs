@@ -26,8 +26,19 @@ fn high_confidence_keeps_random_credentials_and_drops_words() {
 }
 
 #[test]
+fn a_translation_folder_hides_no_random_value_that_the_model_scores() {
+    for name in ["STRIPE_KEY", "API_KEY_GITHUB", "DB_PASSWORD_READONLY"] {
+        for path in ["app/[locale]/a.py", "i18n/messages.yml"] {
+            assert_eq!(find(path, &format!("{name} = \"{}\"\n", value(32))).len(), 1, "{path}: {name}");
+        }
+    }
+}
+
+#[test]
 fn encrypted_and_public_values_are_not_reported_under_any_name() {
     for start in ["EJ[1:", "encrypted:", "ENC[AES256_GCM,data:", "LS0tLS1CRUdJTiBDRVJUSUZJQ0FUR", "TlRMTVNTUAAC", "AgB"]
+        .into_iter()
+        .chain(["MIIDdTCC", "MCowBQYDK2Vw", "ssh-ed25519 AAAA", "AQAAANCMnd8BFdERjHoAwE"])
     {
         for name in ["DB_PASSWORD", "BASIC_AUTH", "ansible_password", "API_KEY"] {
             assert_eq!(find("a.yaml", &format!("{name}: \"{start}{}\"\n", value(749))), [], "{name}: {start}");
@@ -44,7 +55,9 @@ fn a_private_key_in_base64_is_one_finding() {
     sandbox.write("in/a.yaml", format!("tls.key: {key}\n"));
     sandbox.write("in/b.yaml", format!("kind: Secret\ndata:\n  tls.key: {key}\n"));
     sandbox.write("in/c.yaml", format!("client-key-data: {key}\n"));
-    let found = sandbox.expect("in", "--rules builtin", 1, &["a.yaml:1", "b.yaml:3", "c.yaml:1"]).json_lines();
+    sandbox.write("in/d.env", format!("SECRET={}\n", BASE64_STANDARD.encode(&key)));
+    let found =
+        sandbox.expect("in", "--rules builtin", 1, &["a.yaml:1", "b.yaml:3", "c.yaml:1", "d.env:1"]).json_lines();
     assert!(found.iter().all(|found| found["RuleID"] == "private-key"));
 }
 
@@ -67,7 +80,7 @@ fn cr_line_ends_and_quoted_printable_text_are_read() {
     sandbox.write("in/a.env", format!("A=1\rDB_PASSWORD={secret}\rB=2\r"));
     sandbox.write(
         "in/b.eml",
-        format!("Content-Transfer-Encoding: Quoted-Printable\r\n\r\nAPI_KEY=3D{start}=\r\n{end}\r\n"),
+        format!("Content-Transfer-Encoding: Quoted-Printable\r\n\r\nAPI_KEY=3D{start}= \r\n{end}\r\n"),
     );
     let found = sandbox.expect("in", "--rules builtin --show-secrets", 1, &["a.env:2", "b.eml:3"]).json_lines();
     assert!(found.iter().all(|found| found["Secret"] == secret.as_str()), "{found:?}");
