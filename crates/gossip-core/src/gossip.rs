@@ -8,6 +8,7 @@ pub mod keys;
 mod machine;
 pub mod membership;
 mod message;
+mod push;
 mod rules;
 mod sync;
 mod view;

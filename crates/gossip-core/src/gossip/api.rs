@@ -27,6 +27,11 @@ pub struct Config {
     pub sync_stretch_above: usize,
     /// The size limit for the metadata in one message, in bytes. At least one delta is always sent.
     pub delta_bytes: usize,
+    /// In a cluster of at most this many live nodes, a node pushes its new metadata entries to every peer, which takes one
+    /// message per peer. Zero leaves them to anti-entropy.
+    pub push_up_to: usize,
+    /// The shortest time between two pushes. Entries that are published in between share the next push.
+    pub push_interval: Duration,
 }
 
 impl Config {
@@ -41,6 +46,8 @@ impl Config {
             sync_interval: Duration::from_millis(500),
             sync_stretch_above: 32,
             delta_bytes: 64 * 1024,
+            push_up_to: 32,
+            push_interval: Duration::from_millis(300),
         }
     }
 }
@@ -65,7 +72,8 @@ pub enum Input {
         from: NodeId,
         message: Message,
     },
-    /// Publish a value, replacing the key's previous one.
+    /// Publish a value, replacing the key's previous one. It is pushed at a later input, together with any
+    /// others that were published by then.
     Publish {
         /// 1 to 64 bytes. [`super::keys`] lists the keys that the server uses.
         key: String,

@@ -7,6 +7,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::api::{Config, Event, Input, Output, Peer};
 use super::message::{Body, Message};
+use super::push::Pushes;
 use super::view::{MemberView, View};
 use crate::gossip::facts::{Facts, Invalid};
 use crate::gossip::membership::{Claim, Effect, MAX_ADDRESS, MAX_MEMBERS, Membership, NodeId, Status};
@@ -26,8 +27,9 @@ pub struct Node {
     pub(super) seeds: BTreeMap<NodeId, String>,
     pub(super) random: ChaCha8Rng,
     pub(super) next_sync: Time,
+    pub(super) pushes: Pushes,
     now: Time,
-    outputs: VecDeque<Output>,
+    pub(super) outputs: VecDeque<Output>,
 }
 
 impl Node {
@@ -56,6 +58,7 @@ impl Node {
             membership,
             seeds: BTreeMap::new(),
             random,
+            pushes: Pushes::NONE,
             now,
             outputs: VecDeque::new(),
         })
@@ -66,6 +69,7 @@ impl Node {
         let now = now.max(self.now);
         self.detect_stall(now);
         self.now = now;
+        let is_publish = matches!(input, Input::Publish { .. });
         let taken = match input {
             Input::Tick => Ok(()),
             Input::Packet { from, message } => self.receive(from, &message),
@@ -78,6 +82,9 @@ impl Node {
         };
         self.membership.tick(now);
         self.tick_sync(now);
+        if !is_publish {
+            self.tick_push(now);
+        }
         self.collect();
         taken
     }
@@ -89,7 +96,7 @@ impl Node {
 
     /// When [`Input::Tick`] is due.
     pub fn deadline(&self) -> Time {
-        self.membership.deadline().min(self.next_sync)
+        self.membership.deadline().min(self.next_sync).min(self.pushes.due)
     }
 
     /// A node's advertised address, or else its address from [`Input::Join`].
@@ -145,7 +152,10 @@ impl Node {
                 self.apply(deltas);
                 self.push(from, wants);
             }
-            Body::Push(deltas) => self.apply(deltas),
+            Body::Push(deltas) => {
+                self.apply(deltas);
+                self.request_missed_push(from, deltas);
+            }
         }
         Ok(())
     }
@@ -153,6 +163,7 @@ impl Node {
     fn publish(&mut self, key: String, value: &str) -> Result<(), Invalid> {
         if self.facts.publish(&key, value)? {
             self.event(Event::FactChanged { owner: self.config.id, key });
+            self.schedule_push(self.now);
         }
         Ok(())
     }

@@ -36,7 +36,8 @@ pub enum Body {
         /// The responder's versions of the nodes for which it is behind.
         wants: Vec<Entry>,
     },
-    /// Ends the exchange with the metadata entries that the responder requested.
+    /// Ends the exchange with the metadata entries that the responder requested. Also carries the sender's new entries
+    /// outside an exchange.
     Push(Vec<Delta>),
 }
 

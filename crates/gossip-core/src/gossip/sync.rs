@@ -65,7 +65,7 @@ impl Node {
         self.membership.claim(self.config.id)
     }
 
-    fn entry(&self, node: NodeId) -> Entry {
+    pub(super) fn entry(&self, node: NodeId) -> Entry {
         Entry { node, state: self.membership.state(node), facts: self.facts.version(node) }
     }
 

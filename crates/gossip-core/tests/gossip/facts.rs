@@ -197,7 +197,7 @@ fn facts_spread_with_30_percent_loss() {
 /// The metadata does not fit into one message, but every node's entries still arrive.
 #[test]
 fn message_size_limit_starves_no_owner() {
-    let plan = Plan { tune: |config| config.delta_bytes = 100, ..Plan::default() };
+    let plan = Plan { tune: |config| (config.delta_bytes, config.push_up_to) = (100, 0), ..Plan::default() };
     let mut net = Net::joined(8, plan);
     let all: Vec<u64> = (1..=8).collect();
     for id in 1..=8 {

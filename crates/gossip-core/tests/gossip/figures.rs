@@ -33,10 +33,10 @@ fn fact_spreads_to_1000_nodes_within_the_push_pull_bound() {
     assert_rounds(1000, 50, 9.11, 10);
 }
 
-/// With default settings, dissemination takes a few exchanges of 500 ms. The interval is longer in large clusters.
+/// With default settings, dissemination takes one push in small clusters, and a few exchanges in large ones.
 #[test]
 fn fact_spreads_within_the_time_bound() {
-    for (nodes, samples, p50, p99) in [(5, 400, 750, 1500), (25, 400, 2250, 3300), (100, 200, 8000, 11_000)] {
+    for (nodes, samples, p50, p99) in [(5, 400, 50, 50), (25, 400, 50, 50), (100, 200, 8000, 11_000)] {
         let taken = times(nodes, samples, 3);
         let [half, most] = [0.5, 0.99].map(|share| quantile(&taken, share));
         assert!(half <= millis(p50), "n = {nodes}: median {half:?}");
@@ -45,14 +45,14 @@ fn fact_spreads_within_the_time_bound() {
 }
 
 /// A node sends a ping and an ack each second, and exchanges at most three messages each half second. Digests grow with the
-/// cluster.
+/// cluster. In small clusters, each new entry also costs one message per peer.
 #[test]
-fn only_digest_traffic_grows_with_cluster_size() {
+fn only_digests_and_pushes_grow_with_cluster_size() {
     for (nodes, quiet_bytes, busy_messages, busy_bytes) in [
         (2, 55.0, 8.5, 100.0),
         (3, 75.0, 8.5, 140.0),
-        (5, 110.0, 8.5, 230.0),
-        (25, 470.0, 8.5, 1100.0),
+        (5, 110.0, 9.5, 230.0),
+        (25, 470.0, 30.0, 1100.0),
         (100, 700.0, 6.4, 2000.0),
     ] {
         let quiet = cost(nodes, false, 60);

@@ -10,4 +10,5 @@ mod messages;
 mod mutants;
 mod net;
 mod probes;
+mod pushes;
 mod stability;

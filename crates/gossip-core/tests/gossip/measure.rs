@@ -15,7 +15,7 @@ const ROUND: Duration = Duration::from_millis(500);
 
 /// Returns at least `samples` sorted measurements of the number of rounds until all nodes have a new metadata entry.
 /// This is the synchronous model of the literature: in each round every node starts one exchange with a random peer.
-/// The interval is therefore not scaled with n, and probes are off. Several entries are tracked at once.
+/// The interval is therefore not scaled with n, and probes and pushes are off. Several entries are tracked at once.
 pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
     let plan = Plan {
         seed,
@@ -23,6 +23,7 @@ pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
         tune: |config| {
             config.sync_interval = ROUND;
             config.sync_stretch_above = usize::MAX;
+            config.push_up_to = 0;
             config.membership.probe_timeout = 1000 * SECOND;
             config.membership.probe_interval = 2000 * SECOND;
         },
@@ -41,7 +42,7 @@ pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
 }
 
 /// Like [`rounds`], but measures time at a resolution of 50 ms, with default settings: unsynchronized timers, probes,
-/// and a longer exchange interval in large clusters.
+/// pushes in small clusters, and a longer exchange interval in large ones.
 pub(crate) fn times(nodes: u64, samples: usize, seed: u64) -> Vec<Duration> {
     let mut net = Net::joined(nodes, Plan { seed, ..Plan::default() });
     let step = Duration::from_millis(50);

@@ -14,6 +14,7 @@ use gossip_core::time::Time;
 use super::queue::{MILLI, Nanos};
 use super::{Event, World, address};
 use crate::faults::Fault;
+use crate::faults::options::Builds;
 use crate::reach::Event as Rare;
 use crate::rng::{Rng, Subject};
 
@@ -77,6 +78,10 @@ impl World {
         let seed = machine.seed ^ u64::from(machine.generation).rotate_left(32);
         let mut config = Config::new(machine.id, address(&machine.name), incarnation, seed);
         config.membership = settings();
+        // The previous release does not push.
+        if !self.options.gossip_push || machine.build == Builds::Old.first() {
+            config.push_up_to = 0;
+        }
         let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");
         let talk = GossipNode {
             node,

@@ -23,8 +23,13 @@ const KEPT: [Row; 4] = [
     (M::LivesShareIncarnations, CommonFaults, &[90172168], "G1: nodes n2 and n3 end with different views"),
 ];
 
+/// Gossip shares the network's random choices with consensus, so a seed that was found without pushes needs them off.
+fn without_pushes(seed: u64, level: Level) -> Plan {
+    Plan { gossip_push: false, ..Plan::new(seed, level, Length::Normal) }
+}
+
 fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
-    let mut plan = Plan::new(seed, level, Length::Normal);
+    let mut plan = without_pushes(seed, level);
     // These seeds were found before cluster levels existed, and do not reach the bug under the rules of a later cluster level
     // (format version).
     plan.builds = Some(Builds::Old);
@@ -57,13 +62,23 @@ fn a_retry_in_the_first_millisecond_is_recorded_as_a_retry() {
 
 #[test]
 fn a_node_is_not_downgraded_after_a_replacement_has_let_the_level_rise() {
-    assert_eq!(run(&Plan::new(92_000_318, Level::Swarm, Length::Normal)).violation, None);
+    assert_eq!(run(&without_pushes(92_000_318, Level::Swarm)).violation, None);
 }
 
 #[test]
 fn a_paused_run_is_finished_although_the_leaders_clock_is_slow() {
-    assert_eq!(run(&Plan::new(5_186_951_600, AllFaults, Length::Normal)).violation, None);
+    assert_eq!(run(&without_pushes(5_186_951_600, AllFaults)).violation, None);
     assert_eq!(run(&Plan::new(7_100_002_977, AllFaults, Length::Short)).violation, None);
+}
+
+#[test]
+fn ordinary_seeds_push_unless_the_build_is_old() {
+    for (builds, pushes) in [(Builds::New, true), (Builds::Upgraded, true), (Builds::Old, false)] {
+        let ordinary = Plan { builds: Some(builds), ..Plan::new(1, CommonFaults, Length::Normal) };
+        let without = Plan { gossip_push: false, ..ordinary.clone() };
+        assert_eq!(run(&ordinary).digest != run(&without).digest, pushes, "{ordinary}");
+        assert!(without.to_string().contains(" --no-gossip-push"), "{without}");
+    }
 }
 
 #[cfg(feature = "mutants")]
@@ -74,7 +89,7 @@ mod mutants {
     #[test]
     fn a_reused_read_context_causes_a_stale_read() {
         for seed in [91_000_095, 91_000_176, 91_000_280] {
-            let plan = Plan::new(seed, CommonFaults, Length::Normal);
+            let plan = without_pushes(seed, CommonFaults);
             assert_eq!(run(&plan).violation, None, "{plan}");
             let violation = run(&Plan { planted: M::ReadContextReused.into(), ..plan }).violation;
             assert_eq!(violation.map(|violation| violation.rule.name()), Some("S8"), "seed {seed}");

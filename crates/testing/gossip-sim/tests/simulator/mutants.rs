@@ -132,6 +132,8 @@ fn catch(mutant: Mutant, level: Level, series: u64, blind: bool) -> Option<(u64,
         let seed = series * 1_000_000 + count;
         let mut plan = Plan::new(seed, level, mixed(seed));
         (plan.planted, plan.blind) = (Planted::from(mutant), blind);
+        // Pushes change the network's random choices, and with them the first rule that fails. Only gossip bugs depend on them.
+        plan.gossip_push = matches!(mutant, M::GossipOwnFactsOnly | M::OlderFactOverwrites);
         let rule = run(&plan).violation.map(|violation| violation.rule)?;
         (!blind || matches!(rule, Rule::History(_))).then_some((count, rule.name()))
     })
