@@ -147,12 +147,6 @@ mutants! {
     SetBackUnnoticed = "set-back-unnoticed",
     /// A checksum mismatch is ignored (violates invariant S8).
     ChecksumUnchecked = "checksum-unchecked",
-    /// A payload after a gap is accepted, and the gap is acknowledged too (broadcast loses messages).
-    GapAcknowledged = "gap-acknowledged",
-    /// Unacknowledged messages are never resent (broadcast does not repair a loss).
-    UnacknowledgedNotResent = "unacknowledged-not-resent",
-    /// A failed hub is never replaced (broadcast does not fail over).
-    HubNeverReplaced = "hub-never-replaced",
     /// Anti-entropy never sends other nodes' metadata (violates invariant G1).
     GossipOwnFactsOnly = "gossip-own-facts-only",
     /// An older metadata entry overwrites a newer one (violates invariant G1).

@@ -6,19 +6,24 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Parser, Subcommand};
+use gossip_core::mutants::Planted;
 
 use crate::launcher::empty_value;
 use crate::report::{Bounds, Report, RunSettings, Verdict};
-use crate::{Node, Settings};
+use crate::{Node, Settings, gossip};
 
 /// A Maelstrom node for all supported workloads. It detects the workload from the requests.
 #[derive(Debug, Parser)]
 #[command(name = "maelstrom_gossip", version)]
 struct Options {
-    /// The batching delay for broadcast values, set elements and counter deltas, in milliseconds [default: 300].
+    /// The shortest time between two gossip pushes of a node, in milliseconds [default: 300].
     #[arg(long, global = true, env = "GOSSIP_BATCH_MS")]
     #[arg(value_parser = clap::value_parser!(u64).range(0..=60_000))]
     batch_ms: Option<u64>,
+    /// Enable this planted bug in gossip.
+    #[cfg(feature = "mutants")]
+    #[arg(long, env = "GOSSIP_MUTANT", value_name = "NAME", value_parser = parse_mutant, hide = true)]
+    mutant: Option<Planted>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -62,10 +67,19 @@ enum Command {
     },
 }
 
+#[cfg(feature = "mutants")]
+fn parse_mutant(name: &str) -> Result<Planted, &'static str> {
+    Planted::named(name).ok_or("no planted bug has this name")
+}
+
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
     let options: Options = gossip_flags::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let batch = options.batch_ms.map(Duration::from_millis);
+    #[cfg(feature = "mutants")]
+    let planted = options.mutant.unwrap_or_default();
+    #[cfg(not(feature = "mutants"))]
+    let planted = Planted::NONE;
     match options.command {
         Some(Command::Report {
             folder,
@@ -88,14 +102,14 @@ pub fn main() -> ExitCode {
                 result_file.as_deref(),
             )
         }
-        None => run(batch.unwrap_or(Duration::from_millis(300))),
+        None => run(batch.unwrap_or(gossip::defaults().push_interval), planted),
     }
 }
 
-fn run(batch: Duration) -> ExitCode {
+fn run(batch: Duration, planted: Planted) -> ExitCode {
     let incarnation = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |age| age.as_millis() as u64);
     let empty_value = empty_value().unwrap_or_else(|| 0.into());
-    match crate::run(Node::new(Settings { batch, incarnation, empty_value })) {
+    match crate::run(Node::new(Settings { batch, incarnation, empty_value, planted })) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("maelstrom_gossip: {e}");

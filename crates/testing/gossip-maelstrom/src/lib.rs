@@ -3,14 +3,13 @@
 //! | workload | implementation |
 //! |---|---|
 //! | `echo`, `unique-ids` | local, using the client library's op ids; no messages between nodes |
-//! | `broadcast`, `g-set`, `g-counter`, `pn-counter` | [`broadcast`] |
+//! | `broadcast`, `g-set`, `g-counter`, `pn-counter` | [`gossip_core::gossip`], as metadata entries |
 //! | `lin-kv`, `txn-list-append`, `kafka` | [`gossip_core::consensus::Group`], each with its own state machine |
 //!
 //! `docs/testing.md` has the measured results.
 
-pub mod broadcast;
 pub mod cli;
-mod crdt;
+mod gossip;
 mod kv;
 mod launcher;
 mod logs;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::broadcast::{Config, NodeIndex};
 use gossip_client::OpId;
+use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
 use serde_json::{Value, json};
 
-use super::crdt::{Counter, Crdt, ReplicatedCrdt, Values};
+use super::gossip::Gossip;
 use super::kv::Kv;
 use super::logs::Logs;
 use super::replica::{Effect, Replica, Service};
@@ -18,19 +18,21 @@ use super::wire::{Body, Caller, Code, Envelope, ErrorReply, body, field, text};
 /// The settings of a node.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The batching delay for broadcast values, set elements and counter deltas.
+    /// The shortest time between two gossip pushes.
     pub batch: Duration,
     /// The incarnation: a number that differs on each start, such as the start time.
     pub incarnation: u64,
     /// The result of a keyless read before any add: `[]` for a set, `0` for a counter.
     pub empty_value: Value,
+    /// The bug to plant in gossip.
+    pub planted: Planted,
 }
 
 #[derive(Debug)]
 struct Identity {
     name: String,
     /// This node's index in `nodes`.
-    index: NodeIndex,
+    index: u64,
     nodes: Vec<String>,
 }
 
@@ -44,8 +46,7 @@ pub struct Node {
     now: Time,
     identity: Option<Identity>,
     broadcasts: bool,
-    values: Option<ReplicatedCrdt<Values>>,
-    counter: Option<ReplicatedCrdt<Counter>>,
+    gossip: Option<Gossip>,
     kv: Option<Replica<Kv>>,
     lists: Option<Replica<Lists>>,
     logs: Option<Replica<Logs>>,
@@ -62,8 +63,7 @@ impl Node {
             now: Time::ZERO,
             identity: None,
             broadcasts: false,
-            values: None,
-            counter: None,
+            gossip: None,
             kv: None,
             lists: None,
             logs: None,
@@ -96,8 +96,7 @@ impl Node {
     /// When [`Node::wake`] is due at the latest.
     pub fn deadline(&self) -> Time {
         let all = [
-            self.values.as_ref().map(ReplicatedCrdt::deadline),
-            self.counter.as_ref().map(ReplicatedCrdt::deadline),
+            self.gossip.as_ref().map(Gossip::deadline),
             self.kv.as_ref().map(Replica::deadline),
             self.lists.as_ref().map(Replica::deadline),
             self.logs.as_ref().map(Replica::deadline),
@@ -109,14 +108,10 @@ impl Node {
     pub fn wake(&mut self, now: Time) {
         self.now = self.now.max(now);
         let now = self.now;
-        if let Some(values) = &mut self.values {
-            let sends = values.wake(now);
-            self.spread::<Values>(sends);
+        if let Some(gossip) = &mut self.gossip {
+            gossip.wake(now);
         }
-        if let Some(counter) = &mut self.counter {
-            let sends = counter.wake(now);
-            self.spread::<Counter>(sends);
-        }
+        self.send_gossip();
         let effects = self.kv.as_mut().map(|r| r.wake(now)).unwrap_or_default();
         self.apply_effects::<Kv>(effects);
         let effects = self.lists.as_mut().map(|r| r.wake(now)).unwrap_or_default();
@@ -143,7 +138,7 @@ impl Node {
         };
         let peer = self.identity.as_ref().and_then(|i| i.nodes.iter().position(|n| *n == src));
         let result = match (kind.as_str(), peer) {
-            ("spread", Some(peer)) => self.peer_spread(peer as NodeIndex, &body),
+            ("gossip", Some(peer)) => self.peer_gossip(peer as u64, &body),
             ("group", Some(peer)) => self.peer_group(peer as u64 + 1, &body),
             _ => return self.request(&src, &kind, &body),
         };
@@ -162,8 +157,7 @@ impl Node {
             return self.reply(&caller, result);
         }
         if self.identity.is_none() {
-            let error = ErrorReply::new(Code::TemporarilyUnavailable, "not initialized");
-            return self.reply(&caller, Err(error));
+            return self.reply(&caller, Err(not_initialized()));
         }
         match kind {
             "read" if request.contains_key("key") => self.ask::<Kv>(caller, kind, request),
@@ -183,23 +177,25 @@ impl Node {
             "read" => self.view(),
             "echo" => Ok(body(json!({ "type": "echo_ok", "echo": field(request, "echo")? }))),
             "topology" => {
+                // Gossip chooses its own peers, but can join before the first value arrives.
                 field(request, "topology")?;
+                self.with_gossip(|_, _| Ok(()))?;
                 self.broadcasts = true;
                 Ok(body(json!({ "type": "topology_ok" })))
             }
             "broadcast" => {
-                let message = field(request, "message")?.clone();
+                let message = field(request, "message")?;
                 self.broadcasts = true;
-                self.update::<Values>(message)?;
+                self.with_gossip(|gossip, now| gossip.add_value(now, message))?;
                 Ok(body(json!({ "type": "broadcast_ok" })))
             }
             "add" => {
                 match (request.get("element"), request.get("delta")) {
-                    (Some(element), None) => self.update::<Values>(element.clone())?,
+                    (Some(element), None) => self.with_gossip(|gossip, now| gossip.add_value(now, element))?,
                     (None, Some(delta)) => {
                         let delta =
                             delta.as_i64().ok_or_else(|| ErrorReply::malformed("delta", "must be an integer"))?;
-                        self.update::<Counter>(delta)?;
+                        self.with_gossip(|gossip, now| gossip.add_delta(now, delta))?;
                     }
                     _ => return Err(ErrorReply::malformed("element, delta", "exactly one must be specified")),
                 }
@@ -228,20 +224,21 @@ impl Node {
             Some(known) if known.name != name || known.nodes != nodes => {
                 return Err(ErrorReply::malformed("node_id", "this node was already initialized with different ids"));
             }
-            _ => self.identity = Some(Identity { name, index: index as NodeIndex, nodes }),
+            _ => self.identity = Some(Identity { name, index: index as u64, nodes }),
         }
         Ok(body(json!({ "type": "init_ok" })))
     }
 
     /// The response to a read without a key.
     fn view(&self) -> Result<Body, ErrorReply> {
-        let values = || self.values.as_ref().map(|v| json!(v.state.list));
+        let values = self.gossip.as_ref().map(Gossip::values).unwrap_or_default();
         if self.broadcasts {
-            return Ok(body(json!({ "type": "read_ok", "messages": values().unwrap_or_else(|| json!([])) })));
+            return Ok(body(json!({ "type": "read_ok", "messages": values })));
         }
-        let value = match &self.counter {
-            Some(counter) => json!(counter.state.value()?),
-            None => values().unwrap_or_else(|| self.settings.empty_value.clone()),
+        let value = match self.gossip.as_ref().map(Gossip::counter).transpose()?.flatten() {
+            Some(counter) => json!(counter),
+            None if values.is_empty() => self.settings.empty_value.clone(),
+            None => Value::Array(values),
         };
         Ok(body(json!({ "type": "read_ok", "value": value })))
     }
@@ -267,6 +264,10 @@ impl Node {
     }
 }
 
+fn not_initialized() -> ErrorReply {
+    ErrorReply::new(Code::TemporarilyUnavailable, "not initialized")
+}
+
 /// Finds a node's component by its type.
 trait Component: Sized {
     fn of(node: &mut Node) -> &mut Option<Self>;
@@ -283,68 +284,43 @@ macro_rules! components {
 }
 
 components! {
-    values: ReplicatedCrdt<Values>,
-    counter: ReplicatedCrdt<Counter>,
     kv: Replica<Kv>,
     lists: Replica<Lists>,
     logs: Replica<Logs>,
 }
 
 impl Node {
-    /// The broadcast component for `S`, created on first use. `None` before `init`.
-    fn crdt<S: Crdt>(&mut self) -> Option<&mut ReplicatedCrdt<S>>
-    where
-        ReplicatedCrdt<S>: Component,
-    {
-        let identity = self.identity.as_ref()?;
-        let index = identity.index;
-        let nodes = identity.nodes.len() as NodeIndex;
-        let config = Config { batch: self.settings.batch, ..Config::default() };
-        let incarnation = self.settings.incarnation;
-        let now = self.now;
-        Some(Component::of(self).get_or_insert_with(|| ReplicatedCrdt::new(index, nodes, incarnation, config, now)))
+    /// Calls `action` on the gossip component, which is created on first use, and sends its packets.
+    fn with_gossip(
+        &mut self,
+        action: impl FnOnce(&mut Gossip, Time) -> Result<(), ErrorReply>,
+    ) -> Result<(), ErrorReply> {
+        let gossip = match &mut self.gossip {
+            Some(gossip) => gossip,
+            unused => {
+                let identity = self.identity.as_ref().ok_or_else(not_initialized)?;
+                let Settings { batch, incarnation, planted, .. } = self.settings;
+                let place = (identity.index, identity.nodes.len() as u64);
+                let gossip = Gossip::new(place, incarnation, batch, planted, self.now);
+                let gossip = gossip.map_err(|e| ErrorReply::new(Code::Abort, format!("gossip cannot start: {e}")))?;
+                self.log.push("gossip started".into());
+                unused.insert(gossip)
+            }
+        };
+        let result = action(gossip, self.now);
+        self.send_gossip();
+        result
     }
 
-    fn update<S: Crdt>(&mut self, update: S::Payload) -> Result<(), ErrorReply>
-    where
-        ReplicatedCrdt<S>: Component,
-    {
-        let now = self.now;
-        let sends = self.crdt::<S>().map(|s| s.update(now, update)).transpose()?.unwrap_or_default();
-        self.spread::<S>(sends);
-        Ok(())
-    }
-
-    fn spread<S: Crdt>(&mut self, sends: Vec<(NodeIndex, Value)>)
-    where
-        ReplicatedCrdt<S>: Component,
-    {
-        if let Some(epoch) = Component::of(self).as_mut().and_then(ReplicatedCrdt::<S>::new_role) {
-            let name = self.identity.as_ref().map_or("", |i| i.name.as_str());
-            self.log.push(format!("{name} is the hub of epoch {epoch}"));
-        }
-        for (to, message) in sends {
-            self.send(to as usize, body(json!({ "type": "spread", "of": S::KIND, "message": message })));
+    fn send_gossip(&mut self) {
+        while let Some((to, packet)) = self.gossip.as_mut().and_then(Gossip::poll) {
+            self.send(to as usize, body(json!({ "type": "gossip", "packet": packet })));
         }
     }
 
-    fn peer_spread(&mut self, from: NodeIndex, message: &Body) -> Result<(), ErrorReply> {
-        match text(message, "of")? {
-            Values::KIND => self.peer_spread_of::<Values>(from, message),
-            Counter::KIND => self.peer_spread_of::<Counter>(from, message),
-            _ => Err(ErrorReply::malformed("of", "must be values or counter")),
-        }
-    }
-
-    fn peer_spread_of<S: Crdt>(&mut self, from: NodeIndex, message: &Body) -> Result<(), ErrorReply>
-    where
-        ReplicatedCrdt<S>: Component,
-    {
-        let now = self.now;
-        let message = field(message, "message")?;
-        let sends = self.crdt::<S>().map(|s| s.receive(now, from, message)).transpose()?.unwrap_or_default();
-        self.spread::<S>(sends);
-        Ok(())
+    fn peer_gossip(&mut self, from: u64, message: &Body) -> Result<(), ErrorReply> {
+        let packet = text(message, "packet")?;
+        self.with_gossip(|gossip, now| gossip.receive(now, from, packet))
     }
 
     /// The replica of this state machine, created on first use. `None` before `init`.
@@ -353,7 +329,7 @@ impl Node {
         Replica<M>: Component,
     {
         let identity = self.identity.as_ref()?;
-        let me = u64::from(identity.index) + 1;
+        let me = identity.index + 1;
         let nodes = identity.nodes.len() as u64;
         let seed = self.settings.incarnation ^ me;
         let now = self.now;

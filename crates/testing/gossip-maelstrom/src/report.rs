@@ -15,8 +15,12 @@ use gossip_check::history::Value;
 use self::convergence::Convergence;
 use self::edn::{get, is_key, number, sorted_entries};
 use self::history::{History, Quantiles};
-use crate::broadcast::Config;
+use crate::gossip;
 use crate::launcher::option;
+
+/// How long the nodes get to reconnect after a partition ends. The sides may have declared each other dead, and must first
+/// contact each other and refute that.
+const RECONNECT: Duration = Duration::from_secs(2);
 
 /// Limits that a run must stay within to pass, in addition to the bound on convergence.
 #[derive(Clone, Copy, Debug, Default)]
@@ -117,10 +121,8 @@ pub struct Report {
     answered: u64,
     /// The nodes that did not respond to their last request.
     silent: Vec<String>,
-    /// The hub's batching delay plus one network hop.
-    window: Option<Duration>,
-    /// How long the nodes may take to reconnect after a partition ends.
-    reconnect: Duration,
+    /// The length of a gossip round: the interval of exchanges, or of pushes if that is longer, plus one network hop.
+    round: Option<Duration>,
     convergence: Convergence,
     requests: Option<Quantiles>,
     messages_per_operation: Option<f64>,
@@ -153,7 +155,7 @@ impl Report {
         let title = settings.name.clone().or_else(|| workload(folder)).unwrap_or_default();
         let latency = latency(folder).or(settings.latency);
         let batch = batch(folder).or(settings.batch);
-        let window = latency.zip(batch).map(|(latency, batch)| batch.mul_f64(0.8) + latency);
+        let round = latency.zip(batch).map(|(latency, batch)| batch.max(gossip::defaults().sync_interval) + latency);
         let mut report = Report {
             title,
             nodes: nodes(folder),
@@ -165,8 +167,7 @@ impl Report {
             values: get(&results, &["workload"]).and_then(Values::read),
             answered: history.answered,
             silent: history.silent(nodes(folder)),
-            window,
-            reconnect: Config { batch: batch.unwrap_or_default(), ..Config::default() }.reconnect_time(),
+            round,
             convergence: history.convergence,
             requests: history.quantiles,
             messages_per_operation: get(&results, &["net", "servers", "msgs-per-op"]).and_then(number),
@@ -200,13 +201,13 @@ impl Report {
         bounds.into_iter().filter_map(bound).collect()
     }
 
-    /// The bound on convergence, in batching windows: the logarithm of the number of nodes. It does not apply after a fault from
+    /// The bound on convergence, in gossip rounds: ceil(log2 n) for n nodes. It does not apply after a fault from
     /// outside Maelstrom, because the history does not say when that fault ended.
-    fn windows_bound(&self) -> Option<Bound> {
-        let applies = self.settings.nemesis.is_none() && self.values.is_some() && self.window().is_some();
-        let name = if self.partitioned { "windows until stable after a heal" } else { "windows until stable" };
-        let figure = self.windows().map(|windows| windows as f64);
-        applies.then_some(Bound { name, limit: self.max_windows() as f64, strict: false, figure })
+    fn rounds_bound(&self) -> Option<Bound> {
+        let applies = self.settings.nemesis.is_none() && self.values.is_some() && self.round.is_some();
+        let name = if self.partitioned { "rounds until stable after a heal" } else { "rounds until stable" };
+        let figure = self.rounds().map(|rounds| rounds as f64);
+        applies.then_some(Bound { name, limit: self.max_rounds() as f64, strict: false, figure })
     }
 
     /// Sets the verdict to unknown if the run did not exercise what it was meant to test.
@@ -228,7 +229,7 @@ impl Report {
     }
 
     fn check_bounds(&mut self) {
-        for bound in self.bounds().into_iter().chain(self.windows_bound()) {
+        for bound in self.bounds().into_iter().chain(self.rounds_bound()) {
             let Bound { name, limit, strict, figure } = bound;
             match figure {
                 Some(_) if bound.held() => {}
@@ -254,45 +255,42 @@ impl Report {
         if faults.is_empty() { "none".into() } else { faults.join(", ") }
     }
 
-    fn window(&self) -> Option<Duration> {
-        self.window.filter(|window| !window.is_zero())
-    }
-
-    fn max_windows(&self) -> u64 {
+    fn max_rounds(&self) -> u64 {
         (self.nodes.max(2) as f64).log2().ceil() as u64
     }
 
-    /// How many batching windows the slowest value took until every read returned it. Partitions, and the reconnection after
+    /// How many gossip rounds the slowest value took until every read returned it. Partitions, and the reconnection after
     /// them, do not count.
-    fn windows(&self) -> Option<u64> {
+    fn rounds(&self) -> Option<u64> {
         let values = self.values.as_ref()?;
         let slowest = if self.partitioned {
-            self.convergence.slowest(self.reconnect)?
+            self.convergence.slowest(RECONNECT)?
         } else {
             Duration::try_from_secs_f64(values.latency?[3] / 1e3).ok()?
         };
-        u64::try_from(slowest.as_micros().div_ceil(self.window()?.as_micros().max(1))).ok()
+        u64::try_from(slowest.as_micros().div_ceil(self.round?.as_micros())).ok()
     }
 
     fn write_convergence(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Some(windows), Some(window)) = (self.windows(), self.window()) else { return Ok(()) };
-        let status = match self.windows_bound().map(|bound| bound.held()) {
+        let (Some(rounds), Some(round)) = (self.rounds(), self.round) else { return Ok(()) };
+        let status = match self.rounds_bound().map(|bound| bound.held()) {
             None => "NOT CHECKED (faults)",
             Some(true) => "WITHIN BOUND",
             Some(false) => "BEYOND BOUND",
         };
         writeln!(
             f,
-            "Convergence:   slowest value: {windows} windows of {} ms   Bound: {}   Status: {status}",
-            window.as_millis(),
-            self.max_windows()
+            "Convergence:   slowest value: {rounds} rounds of {} ms   Bound: ceil(log2 {}) = {}   Status: {status}",
+            round.as_millis(),
+            self.nodes.max(2),
+            self.max_rounds()
         )?;
         // A late value cannot be detected before the first read.
         let Some(first) = self.convergence.reads_after_heals().min() else { return Ok(()) };
         writeln!(
             f,
             "               counted from each heal + {} ms to reconnect   Reads after a heal: {}, the earliest after {} ms",
-            self.reconnect.as_millis(),
+            RECONNECT.as_millis(),
             self.convergence.reads_after_heals().count(),
             first.as_millis()
         )
@@ -401,7 +399,7 @@ fn nodes(folder: &Path) -> usize {
     fs::read_dir(folder.join("node-logs")).map_or(0, Iterator::count)
 }
 
-/// The nodes' batching delay, which each node logs at startup.
+/// The nodes' push interval, which each node logs at startup.
 fn batch(folder: &Path) -> Option<Duration> {
     let log = fs::read_dir(folder.join("node-logs")).ok()?.find_map(Result::ok)?;
     let log = fs::read_to_string(log.path()).ok()?;

@@ -29,7 +29,7 @@ pub enum Code {
     MalformedRequest = 12,
     /// Indefinite: the leader changed while the command was in the log.
     Crash = 13,
-    /// Definite: a counter would overflow 64 bits.
+    /// Definite: a counter would overflow 64 bits, or a value exceeds gossip's size limits.
     Abort = 14,
     /// Definite: the key was never written.
     KeyDoesNotExist = 20,

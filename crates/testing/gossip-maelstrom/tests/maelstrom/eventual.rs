@@ -1,17 +1,17 @@
 //! Broadcast, sets and counters.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossip_core::time::Time;
 use serde_json::{Value, json};
 
-use crate::net::{Net, number};
+use crate::net::Net;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs Maelstrom's workload, half broadcasts and half reads on random nodes, followed by ten idle seconds.
+/// Runs Maelstrom's workload, half broadcasts and half reads on random nodes, followed by ten idle seconds and a read on
+/// each node.
 fn broadcasts(net: &mut Net, rate: u64, seconds: u64) -> Figures {
     broadcasts_under(net, rate, seconds, |_, _| {})
 }
@@ -29,7 +29,7 @@ fn broadcasts_under(net: &mut Net, rate: u64, seconds: u64, mut fault: impl FnMu
         let node = net.draw(nodes) as usize;
         if net.draw(2) == 0 {
             net.request(node, json!({ "type": "broadcast", "message": op }));
-            figures.known.insert(op, (net.now, node));
+            figures.known.insert(op, net.now);
         } else {
             figures.reads.push((net.now, node, read(net, node, "messages")));
         }
@@ -38,8 +38,7 @@ fn broadcasts_under(net: &mut Net, rate: u64, seconds: u64, mut fault: impl FnMu
     }
     net.run(10 * SECOND);
     for node in 0..nodes as usize {
-        let last = read(net, node, "messages");
-        assert_eq!(last, figures.known.keys().copied().collect(), "final values of node {node}");
+        figures.reads.push((net.now, node, read(net, node, "messages")));
     }
     figures
 }
@@ -54,94 +53,111 @@ fn read(net: &mut Net, node: usize, field: &str) -> BTreeSet<u64> {
 
 #[derive(Default)]
 struct Figures {
-    /// When and on which node each value was broadcast.
-    known: BTreeMap<u64, (Time, usize)>,
+    /// When each value was broadcast.
+    known: BTreeMap<u64, Time>,
     reads: Vec<(Time, usize, BTreeSet<u64>)>,
 }
 
 impl Figures {
     /// Median and maximum of the stable latency in milliseconds, as Jepsen's set checker defines it: from when a value
-    /// was known until the last read that misses it.
-    fn stable(&self) -> (u64, u64) {
-        self.stable_of(|_| true, |_| true)
-    }
-
-    /// Like [`Self::stable`], for a subset of values and nodes.
-    fn stable_of(&self, values: impl Fn(u64) -> bool, nodes: impl Fn(usize) -> bool) -> (u64, u64) {
-        let latency = |(value, (at, _)): (&u64, &(Time, usize))| {
-            let reads = self.reads.iter().filter(|(_, node, _)| nodes(*node));
-            let missing = reads.filter(|(time, _, seen)| time > at && !seen.contains(value));
-            missing.map(|(time, ..)| (*time - *at).as_millis() as u64).max().unwrap_or(0)
+    /// was known until the last read that misses it. Time before `since` does not count.
+    fn stable(&self, since: Time) -> (u64, u64) {
+        let latency = |(value, at): (&u64, &Time)| {
+            let mut later = self.reads.iter().rev().take_while(|(time, ..)| time > at);
+            let last_miss = later.find(|(_, _, seen)| !seen.contains(value));
+            last_miss.map_or(0, |(time, ..)| (*time - since.max(*at)).as_millis() as u64)
         };
-        let of = self.known.iter().filter(|(value, (_, node))| values(**value) && nodes(*node));
-        let mut all: Vec<u64> = of.map(latency).collect();
+        let mut all: Vec<u64> = self.known.iter().map(latency).collect();
         all.sort_unstable();
         (all[all.len() / 2], all[all.len() - 1])
     }
+
+    /// Whether each node's last read returned exactly the values that were broadcast.
+    fn is_complete(&self, nodes: usize) -> bool {
+        self.reads.iter().rev().take(nodes).all(|(_, _, seen)| seen.iter().eq(self.known.keys()))
+    }
 }
 
-/// Runs the workload of Gossip Glomers challenges 3d and 3e with three seeds, and checks message counts and stable latencies.
-fn keeps_within(batch_ms: u64, most: f64, median_below: u64, max_below: u64) {
-    for seed in 1..=3 {
-        let mut net = Net::new(25, seed, batch_ms, 100);
-        let (median, max) = broadcasts(&mut net, 100, 20).stable();
-        let messages = net.messages_per_operation();
-        assert!(messages <= most, "seed {seed}: {messages} messages per operation");
-        assert!(median < median_below && max < max_below, "seed {seed}: median {median} ms, max {max} ms");
+/// Runs the workload of Gossip Glomers challenges 3d and 3e, and checks it against their published bounds.
+fn check_bounds(mut net: Net, messages_below: f64, median_below: u64, max_below: u64) -> Result<(), String> {
+    let figures = broadcasts(&mut net, 100, 10);
+    let (median, max) = figures.stable(Time::ZERO);
+    let (messages, complete) = (net.messages_per_operation(), figures.is_complete(net.nodes.len()));
+    if complete && messages < messages_below && median < median_below && max < max_below {
+        return Ok(());
+    }
+    Err(format!("complete: {complete}, {messages} messages per operation, median {median} ms, max {max} ms"))
+}
+
+#[test]
+fn broadcast_meets_the_bounds_of_3d() {
+    assert_eq!(check_bounds(Net::new(25, 1, 300, 100), 30.0, 400, 600), Ok(()));
+}
+
+#[test]
+fn broadcast_meets_the_bounds_of_3e() {
+    assert_eq!(check_bounds(Net::new(25, 2, 1300, 100), 20.0, 1000, 2000), Ok(()));
+}
+
+/// Isolates `side` for 20 s, so that the sides declare each other dead. Returns the longest stable latency after the heal.
+fn slowest_after_a_partition(mut net: Net, side: &[usize]) -> u64 {
+    let mut healed = Time::ZERO;
+    let figures = broadcasts_under(&mut net, 20, 30, |net, op| match op {
+        40 => net.split(side),
+        440 => {
+            net.cut.clear();
+            healed = net.now;
+        }
+        _ => {}
+    });
+    assert!(figures.is_complete(net.nodes.len()), "side {side:?}");
+    figures.stable(healed).1
+}
+
+/// The report's bound: 2 s to reconnect, and then ceil(log2 n) rounds.
+#[test]
+fn values_arrive_within_log_n_rounds_after_a_partition() {
+    for (nodes, latency, side, rounds) in [(5, 0, &[0][..], 3), (5, 0, &[1, 2], 3), (25, 100, &[3], 5)] {
+        let slowest = slowest_after_a_partition(Net::new(nodes, 1, 300, latency), side);
+        assert!(slowest <= 2000 + rounds * (500 + latency), "{nodes} nodes, side {side:?}: {slowest} ms");
     }
 }
 
 #[test]
-fn broadcast_meets_the_figures_of_3d() {
-    keeps_within(300, 2.0, 400, 600);
+fn values_fill_many_entries_and_are_refused_beyond_the_limits() {
+    let mut net = Net::new(2, 1, 300, 1);
+    let mut add = |element: &str| net.call(0, json!({ "type": "add", "element": element })).expect("a response");
+    assert_eq!(add(&"x".repeat(1023))["code"], 14, "with its quotes, it exceeds one entry");
+    // Two of these values fill an entry.
+    let values: Vec<String> = (0..129).map(|number| format!("{number:0500}")).collect();
+    for value in &values[..128] {
+        assert_eq!(add(value)["type"], "add_ok");
+    }
+    assert_eq!(add(&values[0])["type"], "add_ok", "a repeated value takes no space");
+    let refused = add(&values[128]);
+    assert!(refused["code"] == 14 && refused["text"].to_string().contains("64 keys"), "{refused}");
+    net.run(SECOND);
+    assert_eq!(net.call(1, json!({ "type": "read" })).expect("a response")["value"], json!(values[..128]));
 }
 
-#[test]
-fn broadcast_meets_the_figures_of_3e() {
-    keeps_within(1300, 1.0, 1000, 2000);
-}
+#[cfg(feature = "mutants")]
+mod mutants {
+    use gossip_core::mutants::Mutant;
 
-/// The latest hub according to the nodes' logs. Within one epoch the lower index wins.
-fn hub(net: &Net) -> usize {
-    let role = |line: &String| {
-        let (node, epoch) = line.split_once(" is the hub of epoch ")?;
-        Some((epoch.parse::<u64>().ok()?, Reverse(number(node)?)))
-    };
-    net.log.iter().filter_map(role).max().expect("a hub").1.0
-}
+    use super::*;
 
-/// Isolates the hub for about six of twenty seconds. Returns the longest stable latency among the other nodes in that
-/// period, and the messages per operation of the whole run. The workload itself asserts that nothing is lost.
-fn without_hub(batch_ms: u64, seed: u64) -> (u64, f64) {
-    const CUT: std::ops::Range<u64> = 800..1400;
-    let mut net = Net::new(25, seed, batch_ms, 100);
-    let mut gone = None;
-    let figures = broadcasts_under(&mut net, 100, 20, |net, op| match op {
-        op if op == CUT.start => {
-            let hub = hub(net);
-            gone = Some(hub);
-            net.split(&[hub]);
-        }
-        op if op == CUT.end => {
-            assert_ne!(Some(hub(net)), gone, "seed {seed}: no node took over");
-            net.cut.clear();
-        }
-        _ => {}
-    });
-    let gone = gone.expect("a cut");
-    let (_, longest) = figures.stable_of(|value| CUT.contains(&value), |node| node != gone);
-    (longest, net.messages_per_operation())
-}
+    #[test]
+    fn older_entries_that_overwrite_newer_ones_break_the_bounds() {
+        let net = Net::with_bug(25, 1, 300, 100, Mutant::OlderFactOverwrites.into());
+        assert!(check_bounds(net, 30.0, 400, 600).is_err());
+    }
 
-#[test]
-fn isolating_the_hub_costs_one_failover_and_few_messages() {
-    for (batch_ms, time, count) in [(300, 2500, 2.0), (1300, 4500, 1.2)] {
-        for seed in 1..=3 {
-            let (longest, messages) = without_hub(batch_ms, seed);
-            assert!(longest < time, "batch {batch_ms} ms, seed {seed}: {longest} ms");
-            // A low latency would mean that the isolated node was not the hub.
-            assert!(longest > 1000, "batch {batch_ms} ms, seed {seed}: {longest} ms");
-            assert!(messages <= count, "batch {batch_ms} ms, seed {seed}: {messages} messages per operation");
+    #[test]
+    fn without_relaying_values_do_not_cross_a_cut_link() {
+        for (planted, complete) in [(Default::default(), true), (Mutant::GossipOwnFactsOnly.into(), false)] {
+            let mut net = Net::with_bug(5, 1, 300, 0, planted);
+            net.cut.extend([(0, 1), (1, 0)]);
+            assert_eq!(broadcasts(&mut net, 10, 10).is_complete(5), complete);
         }
     }
 }
@@ -167,7 +183,7 @@ fn counter(net: &mut Net, node: usize) -> Value {
 }
 
 #[test]
-fn counters_add_up_after_a_partition_with_few_messages() {
+fn counters_add_up_after_a_partition() {
     let mut net = Net::new(3, 1, 300, 0);
     let mut sum = 0;
     for op in 0..2000 {
@@ -186,8 +202,6 @@ fn counters_add_up_after_a_partition_with_few_messages() {
         }
         net.run(SECOND / 100);
     }
-    let messages = net.messages_per_operation();
-    assert!(messages < 0.5, "{messages} messages per operation");
     net.run(10 * SECOND);
     assert!((0..3).all(|node| counter(&mut net, node) == json!(sum)));
 }

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
+use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
 use gossip_maelstrom::{Envelope, Node, Settings};
 use serde_json::{Value, json};
@@ -35,7 +36,12 @@ pub(crate) struct Net {
 impl Net {
     /// Initialized nodes with `latency_ms` between them.
     pub(crate) fn new(nodes: usize, seed: u64, batch_ms: u64, latency_ms: u64) -> Self {
-        let settings = Settings { batch: Duration::from_millis(batch_ms), incarnation: seed, empty_value: json!(0) };
+        Net::with_bug(nodes, seed, batch_ms, latency_ms, Planted::NONE)
+    }
+
+    pub(crate) fn with_bug(nodes: usize, seed: u64, batch_ms: u64, latency_ms: u64, planted: Planted) -> Self {
+        let batch = Duration::from_millis(batch_ms);
+        let settings = Settings { batch, incarnation: seed, empty_value: json!(0), planted };
         let mut net = Net {
             now: Time::from_millis(1),
             nodes: (0..nodes).map(|_| Node::new(settings.clone())).collect(),

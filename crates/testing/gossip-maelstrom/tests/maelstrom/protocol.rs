@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
 use gossip_maelstrom::{Node, Settings};
 use protobuf::Message as _;
@@ -98,8 +99,9 @@ fn malformed_line_is_logged_and_ignored() {
         r#"{"src":"c1","dest":"n0","body":{}}"#,
         r#"{"src":"c1","dest":"n0","body":{"type":"echo","echo":1}}"#,
         r#"{"src":"c1","dest":"n0","body":{"type":"echo","msg_id":-1}}"#,
-        r#"{"src":"n1","dest":"n0","body":{"type":"spread"}}"#,
-        r#"{"src":"n1","dest":"n0","body":{"type":"spread","of":"values","message":{"life":1}}}"#,
+        r#"{"src":"n1","dest":"n0","body":{"type":"gossip"}}"#,
+        r#"{"src":"n1","dest":"n0","body":{"type":"gossip","packet":"%%"}}"#,
+        r#"{"src":"n1","dest":"n0","body":{"type":"gossip","packet":"/w=="}}"#,
         r#"{"src":"n1","dest":"n0","body":{"type":"group","of":"what","packet":{}}}"#,
         r#"{"src":"n1","dest":"n0","body":{"type":"group","of":"kv","packet":{"raft":["%%"]}}}"#,
         r#"{"src":"n1","dest":"n0","body":{"type":"group","of":"kv","packet":{"raft":["AAAA"]}}}"#,
@@ -107,6 +109,7 @@ fn malformed_line_is_logged_and_ignored() {
     ];
     for (i, line) in lines.iter().enumerate() {
         net.line(0, line.as_bytes());
+        net.log.retain(|line| line != "gossip started");
         assert_eq!(net.log.len(), i + 1, "{line} -> {:?}", net.log);
     }
     net.line(0, b"\xff\xfe{\"a\"");
@@ -118,7 +121,7 @@ fn malformed_line_is_logged_and_ignored() {
 
 #[test]
 fn requests_before_init_are_temporarily_unavailable() {
-    let settings = Settings { batch: Duration::ZERO, incarnation: 1, empty_value: json!(0) };
+    let settings = Settings { batch: Duration::ZERO, incarnation: 1, empty_value: json!(0), planted: Planted::NONE };
     let mut node = Node::new(settings);
     node.line(Time::ZERO, br#"{"src":"c1","dest":"n1","body":{"type":"echo","msg_id":1,"echo":1}}"#);
     let reply = node.poll().expect("a response");
@@ -163,26 +166,6 @@ fn invalid_raft_message_is_logged_and_ignored() {
         });
         assert!(written, "{message:?}: the group still accepts writes");
         assert_eq!(net.log.len(), 1, "{:?}", net.log);
-    }
-}
-
-#[test]
-fn runs_with_overflowing_versions_are_ignored() {
-    for (of, add) in [("values", json!({ "element": 7 })), ("counter", json!({ "delta": 7 }))] {
-        for (first, node) in [(u64::MAX - 1, 1), (u64::MAX, 1), (u64::MAX - 1, 0)] {
-            let mut net = Net::new(3, 1, 300, 1);
-            let run = json!({ "origin": { "node": node, "life": 1 }, "first": first, "payloads": [1] });
-            let message = json!({
-                "life": 5, "view": { "epoch": 0, "hub": 0 }, "hears_hub": false, "parent": false, "ask": "none",
-                "versions": [], "runs": [run],
-            });
-            net.peer_line(1, 0, &json!({ "type": "spread", "of": of, "message": message }));
-            let mut add = add.clone();
-            add["type"] = "add".into();
-            assert_eq!(net.call(0, add).expect("a response")["type"], "add_ok", "{of} {first}");
-            net.run(Duration::from_secs(5));
-            assert_eq!(net.call(2, json!({ "type": "read" })).expect("a response")["type"], "read_ok", "{of} {first}");
-        }
     }
 }
 

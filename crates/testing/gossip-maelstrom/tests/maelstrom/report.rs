@@ -64,7 +64,7 @@ Consistency:   Valid: yes   Lost messages: 0 (0.0%)   Stable: 2 (100.0%)   Answe
 Latency (ms):  p50: 386   p95: 512   p99: 559   max: 571   (until stable)
 Latency (ms):  p50: 2   p95: 5   p99: 5   max: 5   (of requests)
 Messages:      per op: 0.75 (servers)
-Convergence:   slowest value: 2 windows of 340 ms   Bound: 5   Status: WITHIN BOUND
+Convergence:   slowest value: 1 rounds of 600 ms   Bound: ceil(log2 25) = 5   Status: WITHIN BOUND
 "
     );
 }
@@ -114,16 +114,16 @@ fn only_the_inclusive_bound_accepts_its_limit() {
 }
 
 #[test]
-fn convergence_slower_than_log_n_windows_fails() {
-    // A batching window is 0.8 * 300 + 100 ms, and the bound for 25 nodes is 5 windows.
+fn convergence_slower_than_log_n_rounds_fails() {
+    // A round is 500 + 100 ms, and the bound for 25 nodes is 5 rounds.
     let slowest = |ms: u64| RESULTS.replace("1 571", &format!("1 {ms}"));
-    let within = read(&folder(&slowest(1700), HISTORY), Bounds::default()).expect("a report");
+    let within = read(&folder(&slowest(3000), HISTORY), Bounds::default()).expect("a report");
     assert_eq!(within.verdict, Verdict::Pass, "{within}");
-    let beyond = read(&folder(&slowest(1701), HISTORY), Bounds::default()).expect("a report");
+    let beyond = read(&folder(&slowest(3001), HISTORY), Bounds::default()).expect("a report");
     assert_eq!(beyond.verdict, Verdict::Fail);
     let text = beyond.to_string();
-    assert!(text.contains("6 windows of 340 ms   Bound: 5   Status: BEYOND BOUND"), "{text}");
-    assert!(text.contains("Anomalies found: windows until stable: 6.00 is above 5\n"), "{text}");
+    assert!(text.contains("6 rounds of 600 ms   Bound: ceil(log2 25) = 5   Status: BEYOND BOUND"), "{text}");
+    assert!(text.contains("Anomalies found: rounds until stable: 6.00 is above 5\n"), "{text}");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn latency_and_batch_delay_are_read_from_the_logs() {
     for node in 0..25 {
         fs::write(run.join(format!("node-logs/n{node}.log")), "process 7\nbatch 1300 ms\n").expect("a log");
     }
-    let line = "Convergence:   slowest value: 2 windows of 1140 ms   Bound: 5   Status: WITHIN BOUND";
+    let line = "Convergence:   slowest value: 2 rounds of 1400 ms   Bound: ceil(log2 25) = 5   Status: WITHIN BOUND";
     assert_eq!(status().as_deref(), Some(line));
 }
 
@@ -200,7 +200,7 @@ fn partitioned(history: &[String]) -> Report {
 
 #[test]
 fn convergence_after_a_partition_is_counted_from_the_heal() {
-    // The nodes get 3300 ms to reconnect, and then 5 windows of 340 ms.
+    // The nodes get 2000 ms to reconnect, and then 5 rounds of 600 ms.
     let missing_until = |ms, values| {
         let during = [cut(1000), broadcast(2000, "7"), reading(19_000, "[]"), heal(20_000)];
         partitioned(&[during.concat(), reading(ms, values), reading(30_000, "[7]")])
@@ -209,14 +209,15 @@ fn convergence_after_a_partition_is_counted_from_the_heal() {
     assert_eq!(within.verdict, Verdict::Pass, "{within}");
     let text = within.to_string();
     assert!(
-        text.contains("Nemesis: partition\n") && text.contains("5 windows of 340 ms   Bound: 5   Status: WITHIN"),
+        text.contains("Nemesis: partition\n")
+            && text.contains("5 rounds of 600 ms   Bound: ceil(log2 25) = 5   Status: WITHIN"),
         "{text}"
     );
-    assert!(text.contains("heal + 3300 ms to reconnect   Reads after a heal: 2, the earliest after 5000 ms"), "{text}");
+    assert!(text.contains("heal + 2000 ms to reconnect   Reads after a heal: 2, the earliest after 5000 ms"), "{text}");
     for values in ["[]", "[8]", "#{}", "()", "nil"] {
         let beyond = missing_until(25_001, values);
         assert_eq!(beyond.verdict, Verdict::Fail, "{beyond}");
-        assert!(beyond.to_string().contains("windows until stable after a heal: 6.00 is above 5"), "{beyond}");
+        assert!(beyond.to_string().contains("rounds until stable after a heal: 6.00 is above 5"), "{beyond}");
     }
     for values in ["[7]", "#{7}", "(8 7)"] {
         assert_eq!(missing_until(25_001, values).verdict, Verdict::Pass, "{values}");
@@ -227,10 +228,10 @@ fn convergence_after_a_partition_is_counted_from_the_heal() {
 fn bound_applies_to_every_period_without_a_partition() {
     let end = [cut(50_000), heal(60_000), reading(70_000, "[7]")].concat();
     for (start, verdict) in [
-        (vec![broadcast(0, "7"), reading(1700, "[]")], Verdict::Pass),
-        (vec![broadcast(0, "7"), reading(1701, "[]")], Verdict::Fail),
-        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_700, "[]")], Verdict::Pass),
-        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_701, "[]")], Verdict::Fail),
+        (vec![broadcast(0, "7"), reading(3000, "[]")], Verdict::Pass),
+        (vec![broadcast(0, "7"), reading(3001, "[]")], Verdict::Fail),
+        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(12_000, "[]")], Verdict::Pass),
+        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(12_001, "[]")], Verdict::Fail),
         // Healing an already healed partition does not extend the deadline, but a second partition does.
         (vec![cut(0), broadcast(1, "7"), heal(1000), heal(9000), reading(9001, "[]")], Verdict::Fail),
         (vec![cut(0), broadcast(1, "7"), heal(1000), cut(2000), heal(9000), reading(9001, "[]")], Verdict::Pass),
@@ -254,7 +255,7 @@ fn convergence_is_not_checked_after_an_external_fault() {
     let history = [cut(0), broadcast(1, "7"), heal(1000), reading(9000, "[]"), reading(20_000, "[7]")].concat();
     let root = folder(RESULTS, &history);
     let settings = RunSettings {
-        nemesis: Some("hub-pause".into()),
+        nemesis: Some("pause".into()),
         latency: Some(Duration::ZERO),
         batch: Some(Duration::from_millis(300)),
         ..RunSettings::default()
@@ -262,10 +263,7 @@ fn convergence_is_not_checked_after_an_external_fault() {
     let report = Report::read(&root.path().join("broadcast/20260101T000000.000Z"), settings).expect("a report");
     assert_eq!(report.verdict, Verdict::Pass);
     let text = report.to_string();
-    assert!(
-        text.contains("Nemesis: partition, hub-pause\n") && text.contains("Status: NOT CHECKED (faults)"),
-        "{text}"
-    );
+    assert!(text.contains("Nemesis: partition, pause\n") && text.contains("Status: NOT CHECKED (faults)"), "{text}");
 }
 
 #[test]
