@@ -259,14 +259,16 @@ impl LeaseGuard {
         self.give_back().await
     }
 
-    /// Like [`LeaseGuard::release`], for a shared guard.
+    /// Like [`LeaseGuard::release`], for a shared guard. The guard reports [`Lost::Finished`] before it sends the request,
+    /// because another worker can acquire the shard before the response arrives.
     ///
     /// # Errors
     /// As for [`Client::release`].
     pub async fn give_back(&self) -> Result<(), Error> {
         self.keeper.abort();
+        self.belief.begin_release();
         let outcome = self.client.release(self.client.op_id(), &self.run, self.lease()).await;
-        self.belief.lose(Lost::Finished);
+        self.belief.end_release();
         outcome
     }
 
@@ -320,7 +322,7 @@ impl LeaseGuard {
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
         self.keeper.abort();
-        if self.check().is_ok() {
+        if self.belief.needs_release() {
             ReleaseOnDrop::new(&self.client, &self.run, self.lease()).on(&self.runtime);
         }
         self.belief.lose(Lost::Finished);

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::watch;
 
@@ -40,6 +40,8 @@ pub(crate) struct LeaseValidity {
     lost: watch::Sender<Option<Lost>>,
     /// The number of in-flight calls that end the lease if they succeed.
     ending: AtomicUsize,
+    /// Whether the release of a valid lease was started and has not returned. Its caller may have cancelled it.
+    is_releasing: AtomicBool,
     /// A lock that prevents the lease from being extended after it is lost.
     turn: Mutex<()>,
 }
@@ -52,6 +54,7 @@ impl LeaseValidity {
             until: AtomicU64::new(until.as_nanos()),
             lost,
             ending: AtomicUsize::new(0),
+            is_releasing: AtomicBool::new(false),
             turn: Mutex::new(()),
         }
     }
@@ -99,6 +102,21 @@ impl LeaseValidity {
 
     pub(crate) fn is_ending(&self) -> bool {
         self.ending.load(Ordering::Acquire) > 0
+    }
+
+    /// Stops all reliance on the lease, before its release is sent.
+    pub(crate) fn begin_release(&self) {
+        self.is_releasing.fetch_or(self.check().is_ok(), Ordering::AcqRel);
+        self.lose(Lost::Finished);
+    }
+
+    pub(crate) fn end_release(&self) {
+        self.is_releasing.store(false, Ordering::Release);
+    }
+
+    /// Whether a guard that is dropped now must release the lease.
+    pub(crate) fn needs_release(&self) -> bool {
+        self.check().is_ok() || self.is_releasing.load(Ordering::Acquire)
     }
 
     pub(crate) async fn lost(&self) -> Lost {
