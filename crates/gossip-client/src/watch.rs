@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gossip_proto::errors::Again;
 use gossip_proto::v1;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tonic::Streaming;
 
@@ -19,6 +20,18 @@ use crate::types::{Read, RunInfo, RunStatus};
 /// A stream of a run's changes. See [`Client::watch_run`].
 #[derive(Debug)]
 pub struct RunWatch {
+    /// `None` while the task has it.
+    watcher: Option<Watcher>,
+    /// The task that waits for the next change. It outlives a cancelled call to `next`. Otherwise a caller with a short timer
+    /// would restart every timeout, and never leave a node that hangs.
+    waiting: JoinSet<(Watcher, Change)>,
+}
+
+type Change = Option<Result<Read<RunInfo>, Error>>;
+
+/// The state of a watch.
+#[derive(Debug)]
+struct Watcher {
     client: Client,
     run: String,
     stream: Option<Served<Streaming<v1::WatchRunResponse>>>,
@@ -35,7 +48,8 @@ impl Client {
     /// coalesced into one. If its node stops, hangs or falls behind, the watch continues at another node without
     /// duplicates.
     pub fn watch_run(&self, run: &str) -> RunWatch {
-        RunWatch { client: self.clone(), run: run.into(), stream: None, seen: None, over: false }
+        let watcher = Watcher { client: self.clone(), run: run.into(), stream: None, seen: None, over: false };
+        RunWatch { watcher: Some(watcher), waiting: JoinSet::new() }
     }
 }
 
@@ -46,6 +60,24 @@ impl RunWatch {
     /// `RUN_NOT_FOUND` if the run does not exist or is deleted. A connection error if no node responds within the client's
     /// deadline.
     pub async fn next(&mut self) -> Option<Result<Read<RunInfo>, Error>> {
+        if let Some(mut watcher) = self.watcher.take() {
+            self.waiting.spawn(async move {
+                let change = watcher.next().await;
+                (watcher, change)
+            });
+        }
+        match self.waiting.join_next().await? {
+            Ok((watcher, change)) => {
+                self.watcher = Some(watcher);
+                change
+            }
+            Err(error) => Some(Err(Error::own(TRANSPORT, true, format!("the watch stopped: {error}")))),
+        }
+    }
+}
+
+impl Watcher {
+    async fn next(&mut self) -> Change {
         let mut failing: Option<Instant> = None;
         while !self.over {
             let error = match self.step().await {
