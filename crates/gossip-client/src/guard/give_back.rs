@@ -49,6 +49,11 @@ impl Drop for ReleaseOnDrop {
     /// The runtime is shutting down, and the process may exit as soon as this returns. This call therefore blocks until
     /// the lease is released. The total wait for all of a client's leases is at most [`crate::LAST_WAIT`].
     fn drop(&mut self) {
+        // A simulation cannot run another thread.
+        #[cfg(feature = "unstable-simulation")]
+        if crate::simulation::HOOKS.get().is_some() {
+            return;
+        }
         let left = self.client.pool().last_wait();
         if self.answered || left.is_zero() {
             return;

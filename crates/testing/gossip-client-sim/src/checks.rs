@@ -1,0 +1,123 @@
+//! Checks a run. `gossip-check` judges the responses, and whether two workers relied on one shard. The other checks compare the
+//! client's documented behavior with the log and the outages.
+
+use gossip_check::invariants::Invariant::{S1, S2, S3, S4, S5, S7};
+use gossip_check::judge::{Options, Validity, judge};
+use gossip_client::{LEASE_LOST, Lost};
+use gossip_core::coordination::Op;
+
+use crate::environment::Millis;
+use crate::faults::Outages;
+use crate::history;
+use crate::log::{Entry, Log};
+use crate::record::{Call, DEADLINE, Hold, HoldEnd, Record, Watch};
+
+/// Guarantees A1 and A3: while the cluster serves, a call gets its response and a watcher sees a change within this time.
+const PROMPT: Millis = 3_000;
+/// The time for a connection, a redirect and a commit.
+const ROUND_TRIPS: Millis = 300;
+/// The timeout of one attempt.
+const ATTEMPT: Millis = 1_000;
+
+/// The error starts with the name of the violated rule.
+pub(crate) type Checked = Result<(), String>;
+
+fn ensure(holds: bool, what: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(what()) }
+}
+
+pub(crate) fn check(record: &Record, log: &Log, outages: &[Outages]) -> Checked {
+    check_history(record, log)?;
+    let about = |what: &dyn std::fmt::Debug, why: String| format!("{why}: {what:?}");
+    let Record { calls, holds, watches } = record;
+    calls.iter().try_for_each(|it| check_call(it, log, &outages[it.worker]).map_err(|why| about(it, why)))?;
+    holds.iter().try_for_each(|it| check_hold(it, log, &outages[it.worker]).map_err(|why| about(it, why)))?;
+    watches.iter().try_for_each(|it| {
+        let what = (it.worker, &it.run, it.from..it.to);
+        check_watch(it, log, &outages[it.worker]).map_err(|why| about(&what, why))
+    })
+}
+
+fn check_history(record: &Record, log: &Log) -> Checked {
+    let lines = history::build(record, log).map_err(|why| format!("S5: {why}"))?;
+    let invariants = [S1, S2, S3, S4, S5, S7].into();
+    let options = Options { invariants, rates_are_sane: Some(true), ..Options::default() };
+    let verdict = judge(&lines, &options).map_err(|error| format!("history: {error}"))?;
+    if let Some((rule, violation)) = verdict.violations().next() {
+        return Err(format!("{rule}: {}", violation.message));
+    }
+    // The log explains every unanswered call, so the checker has no reason to be undecided.
+    let replay = verdict.linearizability.filter(|found| found.checker == "replay" && found.validity == Validity::True);
+    ensure(replay.is_some(), || "history: the checker could not replay it".into())
+}
+
+fn check_call(call: &Call, log: &Log, outages: &Outages) -> Checked {
+    let Some(end) = &call.end else { return Ok(()) };
+    if let Some(place) = end.place {
+        let op_id = log.entries.get(&place.index).map(|entry| entry.command.op_id.0);
+        ensure(op_id == Some(call.op_id), || "call: the response belongs to another request".into())?;
+    }
+    let wait_end = call.from + call.wait;
+    ensure(end.at <= wait_end + DEADLINE + ROUND_TRIPS, || "call: it outlasted its deadline".into())?;
+    let served = outages.longest_service(wait_end, end.at);
+    ensure(served <= PROMPT, || format!("A1: no response although the cluster served for {served} ms"))?;
+    match &end.outcome {
+        Err(error) if end.place.is_none() && error.reason != LEASE_LOST => {
+            ensure(end.at + ROUND_TRIPS >= call.from + DEADLINE, || "call: it gave up before its deadline".into())
+        }
+        Err(error) if matches!(&error.reason[..], "LEASE_HELD" | "NO_SHARD_FREE") => {
+            ensure(end.at + 1_000 >= wait_end, || "A3: its wait ended early".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_hold(hold: &Hold, log: &Log, outages: &Outages) -> Checked {
+    let is_own = |entry: &&Entry| {
+        entry
+            .command
+            .op
+            .lease()
+            .is_some_and(|of| of.shard.as_str() == hold.lease.shard && of.fence.0 == hold.lease.fence)
+    };
+    let writes = || log.entries.values().filter(is_own);
+    let renewals = || writes().filter(|entry| matches!(entry.command.op, Op::Renew { .. }));
+    if let Some(rejected) = renewals().find(|entry| entry.outcome.is_err()) {
+        let served = outages.longest_service(rejected.at, hold.to);
+        ensure(served <= ATTEMPT + ROUND_TRIPS, || format!("guard: it ignored a rejection at {} ms", rejected.at))?;
+    }
+    match hold.end {
+        HoldEnd::Lost(Lost::Unconfirmed | Lost::Finished) => {
+            let outage = outages.span(hold.to.saturating_sub(hold.length), hold.to);
+            let is_excused = outage + ROUND_TRIPS > hold.length * 45 / 100;
+            ensure(is_excused, || format!("guard: it lost its lease in an outage of only {outage} ms"))
+        }
+        HoldEnd::Lost(Lost::Refused(_)) => {
+            let is_rejected = writes().any(|entry| entry.outcome.is_err() && entry.at <= hold.to);
+            ensure(is_rejected, || "guard: it reports a rejection that never happened".into())
+        }
+        HoldEnd::GivenUp if outages.longest_service(hold.to, hold.to + PROMPT) == PROMPT => {
+            let is_released = writes().any(|entry| matches!(entry.command.op, Op::Release { .. }));
+            ensure(is_released, || "guard: it did not release its lease".into())?;
+            let is_renewed = renewals().any(|entry| log.received[&entry.command.op_id.0].0 > hold.to + PROMPT);
+            ensure(!is_renewed, || "guard: it renews a lease that was given up".into())
+        }
+        HoldEnd::GivenUp | HoldEnd::Completed => Ok(()),
+    }
+}
+
+fn check_watch(watch: &Watch, log: &Log, outages: &Outages) -> Checked {
+    if let Some(pair) = watch.seen.windows(2).find(|pair| pair[0].1 >= pair[1].1) {
+        return Err(format!("watch: it repeated a change or went back: {pair:?}"));
+    }
+    let changes = log.entries.iter().filter(|(_, entry)| entry.took_effect && entry.command.run.as_str() == watch.run);
+    for (index, entry) in changes {
+        let seen_at = watch.seen.iter().find(|(_, seen)| seen >= index).map(|(at, _)| *at);
+        ensure(seen_at.is_some() || watch.error.is_some(), || format!("watch: it ended without change {index}"))?;
+        let served = outages.longest_service(entry.at.max(watch.from), seen_at.unwrap_or(watch.to));
+        ensure(served <= PROMPT, || format!("A3: change {index} of {} ms was not seen for {served} ms", entry.at))?;
+    }
+    let Some(error) = &watch.error else { return Ok(()) };
+    let served = outages.longest_service(watch.to.saturating_sub(DEADLINE), watch.to);
+    ensure(served <= PROMPT, || format!("watch: it failed although the cluster served for {served} ms: {error}"))
+}
