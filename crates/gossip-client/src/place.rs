@@ -98,7 +98,8 @@ answers!(of mutations: RunResponse DeleteRunResponse GrantResponse RenewResponse
     ParkResponse UnparkResponse SkipShardResponse SplitReplaceResponse SplitResidualResponse PoolResponse SetQuotasResponse);
 answers!(of reads: GetRunResponse ListRunsResponse GetShardResponse ListShardsResponse ListTenantsResponse
     GetPoolResponse QuotasResponse);
-answers!(of nodes: StatusResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse);
+answers!(of nodes: StatusResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse
+    DigestResponse);
 
 /// Each message of a watch has a position, but the stream itself has none.
 impl<T> Answer for tonic::Streaming<T> {}

@@ -117,6 +117,7 @@ rpcs! {
     ClusterService.AddNode(AddNodeRequest) -> AddNodeResponse;
     ClusterService.RemoveNode(RemoveNodeRequest) -> RemoveNodeResponse;
     ClusterService.Join(JoinRequest) -> JoinResponse;
+    ClusterService.Digest(DigestRequest) -> DigestResponse;
     RunService.CreateRun(CreateRunRequest) -> RunResponse;
     RunService.RegisterShards(RegisterShardsRequest) -> RunResponse;
     RunService.StartRun(StartRunRequest) -> RunResponse;

@@ -8,6 +8,7 @@ mod batch;
 mod change_history;
 mod clock;
 mod codec;
+mod digest;
 mod drive;
 mod entries;
 mod frozen;
@@ -35,6 +36,7 @@ pub use api::{
     SnapshotData, SnapshotRecord, Status, Stored, Ticket, Token,
 };
 pub use codec::raises_level;
+pub use digest::DigestInput;
 pub use frozen::Frozen;
 pub use group::Group;
 pub use incoming::BadMessage;

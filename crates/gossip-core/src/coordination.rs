@@ -11,6 +11,7 @@ mod changes;
 mod check;
 mod claims;
 pub mod command;
+mod digest;
 pub mod error;
 pub use crate::ids;
 pub mod inspect;

@@ -90,6 +90,8 @@ mutants! {
     CommandBeforeLevel = "command-before-level",
     /// The snapshot omits the op log (violates invariant S5).
     SnapshotWithoutOpLog = "snapshot-without-op-log",
+    /// A restore orders each shard's op log by op id instead of age (the nodes' states differ).
+    OpLogOrderLost = "oplog-order-lost",
     /// A linearizable read is answered from the local state at once (violates linearizability).
     StaleRead = "stale-read",
     /// A leader never checks its quorum, so a deposed leader keeps serving reads (violates linearizability).

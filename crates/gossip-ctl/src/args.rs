@@ -41,7 +41,9 @@ Exit codes:
   4    `check` found the machines too slow
   5    `wait`, `work`: the run failed or was cancelled, or failed items remain
   6    `work`: too many items in a row failed on this machine
-  7    `wait`: the run had not ended by --deadline
+  7    `digest`: the nodes' states differ
+  8    `digest`: not all nodes could be compared
+  9    `wait`: the run had not ended by --deadline
   251  `lock`: the cluster refused the request or did not respond
   252  `lock`: the lock is held
   253  `lock`: the lock was lost. Otherwise `lock` exits as its command did

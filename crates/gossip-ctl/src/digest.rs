@@ -1,13 +1,50 @@
+//! `gossipctl digest`: checks that all members have the same state.
+
 use std::io::Write;
 
-use gossip_client::Client;
+use gossip_client::{Agreement, Client, ComparedNode, Comparison};
+use serde_json::{Value, json};
 
 use crate::args::Global;
 use crate::failure::Failure;
+use crate::show::{printable, table};
 
 #[derive(clap::Args, Debug)]
 pub struct Args {}
 
-pub(crate) async fn compare(_: &Client, _: &Global, _: Args, _: &mut dyn Write) -> Result<(), Failure> {
-    Err(Failure::Internal("SEAM".into()))
+pub(crate) async fn compare(client: &Client, global: &Global, _: Args, out: &mut dyn Write) -> Result<(), Failure> {
+    let comparison = client.compare_states().await?;
+    let summary = printable(&comparison.to_string());
+    let (verdict, outcome) = match comparison.agreement() {
+        Agreement::Equal => ("equal", Ok(())),
+        Agreement::Different => ("different", Err(Failure::StatesDiffer(summary.clone()))),
+        Agreement::Unknown(_) => ("unknown", Err(Failure::NotCompared(summary.clone()))),
+    };
+    let Comparison { index, nodes, .. } = &comparison;
+    let printed = if global.json {
+        let nodes: Vec<Value> = nodes.iter().map(node_json).collect();
+        writeln!(out, "{}", json!({ "verdict": verdict, "summary": summary, "index": index, "nodes": nodes }))
+    } else {
+        let table = table(&["NODE", "DIGEST", "BUILD"], &nodes.iter().map(node_row).collect::<Vec<_>>());
+        // A failure prints its summary as an error.
+        if outcome.is_ok() { writeln!(out, "{table}\n{summary}") } else { writeln!(out, "{table}") }
+    };
+    // A closed pipe must not hide the verdict.
+    outcome.and(printed.map_err(Failure::from))
+}
+
+fn digest(node: &ComparedNode) -> Option<String> {
+    node.response.as_ref().ok().map(|response| hex::encode(&response.digest)).filter(|digest| !digest.is_empty())
+}
+
+fn build(node: &ComparedNode) -> Option<String> {
+    node.response.as_ref().ok().map(|response| response.build.clone())
+}
+
+fn node_json(node: &ComparedNode) -> Value {
+    json!({ "node": node.node, "digest": digest(node), "build": build(node), "error": node.response.as_ref().err() })
+}
+
+fn node_row(node: &ComparedNode) -> Vec<String> {
+    [Some(node.node.clone()), digest(node), build(node)].map(|cell| printable(cell.as_deref().unwrap_or("-"))).into()
 }

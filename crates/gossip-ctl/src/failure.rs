@@ -26,8 +26,12 @@ pub enum Exit {
     Incomplete = 5,
     /// Too many items in a row failed on this worker.
     WorkerFailing = 6,
+    /// `digest` found nodes with different states.
+    StatesDiffer = 7,
+    /// `digest` could not compare all nodes.
+    NotCompared = 8,
     /// `wait` reached its deadline.
-    StillRunning = 7,
+    StillRunning = 9,
     /// `work` was stopped by a signal: 128 plus its number, as in a shell.
     Hangup = 129,
     Interrupt = 130,
@@ -75,6 +79,8 @@ pub(crate) enum Failure {
     },
     /// The machines are too slow. The measurements were printed.
     TooSlow,
+    StatesDiffer(String),
+    NotCompared(String),
     Output(io::Error),
     /// The command line, the input or the environment is invalid.
     Usage(String),
@@ -139,6 +145,8 @@ impl Failure {
                 print_error(err, if json { "" } else { &text }, exit)
             }
             Failure::TooSlow => Exit::TooSlow.into(),
+            Failure::StatesDiffer(message) => local("STATES_DIFFER", message, Exit::StatesDiffer),
+            Failure::NotCompared(message) => local("NOT_COMPARED", message, Exit::NotCompared),
             // The reader has closed the pipe, as `| head` does.
             Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done.into(),
             Failure::Output(error) => local("BROKEN", &format!("cannot write the output: {error}"), Exit::Broken),

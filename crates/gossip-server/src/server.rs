@@ -17,6 +17,7 @@ macro_rules! target {
 mod backup;
 mod cluster;
 mod convert;
+mod digest;
 mod error;
 mod forward;
 mod malformed;

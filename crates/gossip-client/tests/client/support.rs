@@ -313,6 +313,7 @@ impl ClusterService for Node {
         remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
         list_tenants(ListTenantsRequest) -> ListTenantsResponse;
         join(JoinRequest) -> JoinResponse;
+        digest(DigestRequest) -> DigestResponse;
     }
 
     type BackupStream = Pin<Box<dyn tokio_stream::Stream<Item = Result<v1::BackupResponse, Status>> + Send>>;

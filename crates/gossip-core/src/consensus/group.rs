@@ -9,6 +9,7 @@ use super::api::{Config, Input, Member, Members, NodeId, Output, Recovered, Role
 use super::change_history::ChangeHistory;
 use super::clock::LeaseClock;
 use super::codec::decode_snapshot;
+use super::digest::DigestRequest;
 use super::health::Health;
 use super::incoming::{self, LeaderState};
 use super::levels::Levels;
@@ -58,6 +59,7 @@ pub struct Group<M: StateMachine> {
     pub(super) reads: Reads<M>,
     pub(super) changes: Changes,
     pub(super) history: ChangeHistory,
+    pub(super) digest: DigestRequest,
     pub(super) stall: Stall,
     pub(super) slow_leader: SlowLeader,
     pub(super) slow_votes: SlowVotes,
@@ -144,6 +146,7 @@ impl<M: StateMachine> Group<M> {
             reads: Reads::default(),
             changes: Changes::default(),
             history,
+            digest: DigestRequest::default(),
             stall: Stall::default(),
             slow_leader: SlowLeader::default(),
             slow_votes: SlowVotes::default(),

@@ -83,6 +83,11 @@ pub trait StateMachine: Debug {
         Box::new(move |sink| sink(&bytes))
     }
 
+    /// Like [`StateMachine::freeze`], but also covers the data that a restore derives. It is only hashed, never decoded.
+    fn freeze_for_digest(&self) -> Encoder {
+        self.freeze()
+    }
+
     /// Replaces the state with the contents of a snapshot.
     ///
     /// # Errors

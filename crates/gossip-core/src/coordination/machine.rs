@@ -77,6 +77,10 @@ impl StateMachine for State {
         self.encoder()
     }
 
+    fn freeze_for_digest(&self) -> Encoder {
+        self.digest_encoder()
+    }
+
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
         self.replace_by(snapshot)
     }

@@ -6,6 +6,7 @@
 mod kit;
 
 mod changes;
+mod digests;
 mod lease_rules;
 mod limits_and_skips;
 #[cfg(feature = "mutants")]

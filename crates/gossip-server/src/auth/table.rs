@@ -52,6 +52,7 @@ static TABLE: &[Rule] = &[
     row("ClusterService/RemoveNode",     AllTenants(Operator), YES,     YES),
     row("ClusterService/TransferLeader", AllTenants(Operator), YES,     YES),
     row("ClusterService/Backup",         AllTenants(Operator), YES,     NO),
+    row("ClusterService/Digest",         AllTenants(Operator), NO,      NO),
     row("ClusterService/Join",           Node,                 NO,      NO),
     row("PeerService/Greet",             Node,                 NO,      NO),
     row("PeerService/Messages",          Node,                 NO,      NO),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gossip_core::consensus::{
-    Change, Consistency, Decided, Frozen, Member, Members, NodeId, Output, Persist, Refusal, Role, SnapshotRecord,
-    Status, Ticket, Token,
+    Change, Consistency, Decided, DigestInput, Frozen, Member, Members, NodeId, Output, Persist, Refusal, Role,
+    SnapshotRecord, Status, Ticket, Token,
 };
 use gossip_core::coordination::{Answer, Command, OpId, State, TenantQuery};
 use gossip_core::level::Level;
@@ -38,6 +38,7 @@ pub(super) enum Event {
     Inspect(Inspector),
     RemovedNodes(oneshot::Sender<Vec<Member>>),
     Backup(String, oneshot::Sender<Result<Draft, String>>),
+    Digest(u64, oneshot::Sender<DigestInput>),
     Snapshots(oneshot::Sender<Snapshots>),
     Peer(Box<Message>, #[expect(dead_code, reason = "released when dropped")] PeerPermit),
     Unreachable(NodeId),
@@ -110,6 +111,8 @@ pub struct Driver<F> {
     send: F,
     /// The pending requests, each with its reservations.
     waiting: BTreeMap<Token, (Responder, Permit)>,
+    /// The caller that waits for a copy of the state.
+    digest: Option<oneshot::Sender<DigestInput>>,
     unapplied: Unapplied,
     outbox: Outbox<Box<Message>>,
     commit_updates: CommitUpdates,
@@ -164,6 +167,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             encoder,
             send: parts.send,
             waiting: BTreeMap::new(),
+            digest: None,
             unapplied: Unapplied::default(),
             outbox: Outbox::default(),
             commit_updates: CommitUpdates::default(),
@@ -220,6 +224,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 (self.send)(update, &self.group.members().nodes);
             }
             self.publish();
+            self.answer_digest();
         }
     }
 
@@ -262,6 +267,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             Event::Inspect(Inspector(inspect)) => inspect(self.group.machine()),
             Event::RemovedNodes(reply) => drop(reply.send(self.group.removed_nodes())),
             Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
+            Event::Digest(index, reply) => {
+                self.digest = Some(reply);
+                self.group.request_digest(index);
+                self.answer_digest();
+            }
             Event::Snapshots(reply) => drop(reply.send(self.snapshots.clone())),
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),
             Event::Unreachable(node) => inputs.push(ServiceInput::Unreachable(node)),
@@ -277,6 +287,14 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             Event::Stop => return Some(Stopped::Asked),
         }
         None
+    }
+
+    fn answer_digest(&mut self) {
+        if let Some(input) = self.group.poll_digest()
+            && let Some(Err(abandoned)) = self.digest.take().map(|reply| reply.send(input))
+        {
+            super::discard(Box::new(abandoned));
+        }
     }
 
     /// Sends the messages that were waiting for these writes.

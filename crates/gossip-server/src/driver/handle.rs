@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use gossip_core::consensus::{Change, Consistency, Decided, Member, Members, NodeId, Refusal, Status, Token};
+use gossip_core::consensus::{
+    Change, Consistency, Decided, DigestInput, Member, Members, NodeId, Refusal, Status, Token,
+};
 use gossip_core::coordination::answer::View;
 use gossip_core::coordination::{Answer, Command, OpId, Rejection, RunId, State, TenantId, TenantQuery, Totals};
 use gossip_core::level::Level;
@@ -196,6 +198,13 @@ impl Handle {
     pub async fn backup(&self, cluster: &str) -> Option<Result<Draft, String>> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Backup(cluster.to_owned(), reply));
+        answer.await.ok()
+    }
+
+    /// Copies the state once this node has applied entry `index`. `None` if consensus has stopped, or a later call replaced this one.
+    pub async fn digest_input(&self, index: u64) -> Option<DigestInput> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Event::Digest(index, reply));
         answer.await.ok()
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gossip_common::roles::ANY;
 use gossip_core::consensus::{Change, Consistency, Member, NodeId, Refusal, Role};
@@ -18,6 +18,7 @@ use gossip_proto::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
 use super::backup::{self, Backups, Pieces};
+use super::digest::Digests;
 use super::{
     Freshness, ServiceState, convert, error, hinted, read_response, response_memory, split_request, surprised_view,
 };
@@ -38,6 +39,7 @@ pub struct Cluster {
     started: Instant,
     store_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     backups: Backups,
+    digests: Digests,
 }
 
 impl std::fmt::Debug for Cluster {
@@ -49,7 +51,14 @@ impl std::fmt::Debug for Cluster {
 impl Cluster {
     /// `store_bytes` returns the size of the data folder.
     pub fn new(gate: ServiceState, local: Local, store_bytes: Arc<dyn Fn() -> u64 + Send + Sync>) -> Self {
-        Cluster { gate, local, started: Instant::now(), store_bytes, backups: Backups::default() }
+        Cluster {
+            gate,
+            local,
+            started: Instant::now(),
+            store_bytes,
+            backups: Backups::default(),
+            digests: Digests::default(),
+        }
     }
 
     async fn page(&self) -> Result<StatusPage, Status> {
@@ -276,6 +285,20 @@ impl ClusterService for Cluster {
         let backup = backup.ok_or_else(|| error::refused(&Refusal::Stopping, None))?.map_err(broken)?;
         audit::completed(&auth, "backup", audit::Resource::default(), None);
         Ok(Response::new(backup::send(backup.with_fence_offset(self.local.fence_offset.get()), permit, auth).await?))
+    }
+
+    async fn digest(&self, request: Request<v1::DigestRequest>) -> Result<Response<v1::DigestResponse>, Status> {
+        let (auth, v1::DigestRequest { index, wait_ms }) = split_request(request);
+        auth.authorize(audit::Resource::tenant(ANY))?;
+        let digest = self.digests.at(&self.gate.core, index, Duration::from_millis(wait_ms)).await?;
+        Ok(Response::new(v1::DigestResponse {
+            node: self.local.name.clone(),
+            node_id: self.local.id,
+            cluster_id: self.local.cluster.clone(),
+            build: crate::build(),
+            applied_index: if digest.is_some() { index } else { *self.gate.core.applied().borrow() },
+            digest: digest.unwrap_or_default(),
+        }))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {

@@ -8,6 +8,7 @@ mod certs;
 mod cluster;
 mod connections;
 mod damage;
+mod digests;
 mod exclusive_work;
 mod export;
 mod fairness;
