@@ -9,6 +9,7 @@
    [gossip-rs.nemesis.heal :as heal]
    [gossip-rs.os :as os]
    [gossip-rs.part :as part]
+   [gossip-rs.part.digest :as digest]
    [gossip-rs.remote :as remote]
    [gossip-rs.schedule :as schedule]
    [gossip-rs.workload :as workload]
@@ -55,7 +56,7 @@
 (defn gossip-test
   "The test map for these `settings`."
   [opts]
-  (let [workload (workload/build opts)
+  (let [workload (digest/add-to (workload/build opts) opts)
         faults   (nemesis/package opts)
         client   (client/client opts (:handlers workload))]
     (part/require-known-keys! (set (keys (part/compose))) workload)

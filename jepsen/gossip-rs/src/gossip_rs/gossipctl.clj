@@ -50,6 +50,13 @@
           (.add lines :end))))
     (->Command process lines)))
 
+(defn run-to-end!
+  "Runs a command that ends by itself. Returns its :exit code and its :output."
+  [test nodes arguments]
+  (let [process (.start (builder test nodes arguments))
+        output  (slurp (.getInputStream process))]
+    {:exit (.waitFor process), :output output}))
+
 (defn await-line
   "Reads the command's output until a line matches `pred`, and returns true. It
   returns false if the output ends first, or after `ms` milliseconds."
