@@ -124,6 +124,11 @@ impl Fault {
     }
 }
 
+/// The times at which a node had a fault, in nanoseconds. The periods may overlap.
+pub fn node_fault_periods(ops: &[Op]) -> Vec<std::ops::Range<i64>> {
+    spans::spans(ops).iter().filter(|span| span.node.is_some()).map(|span| span.from..span.to).collect()
+}
+
 /// Whether an op with this `:f` starts a fault that has any of these effects.
 pub fn starts(f: &str, effects: &[Effect]) -> bool {
     Fault::started_by(f).is_some_and(|fault| fault.has(effects))

@@ -4,6 +4,8 @@
 pub mod cli;
 pub mod clock;
 pub mod cluster;
+pub mod contract;
+pub mod coverage;
 pub mod events;
 pub mod gate;
 pub mod gossipctl;

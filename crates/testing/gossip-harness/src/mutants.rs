@@ -8,6 +8,7 @@
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
 //! statistics (`no-local-health`).
 
+use crate::result::{CONTRACT, DIGEST};
 use crate::schedule::{Action, FaultTarget, LinkFault, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::workload::Kind;
 use crate::{job, lock, scan};
@@ -34,6 +35,11 @@ pub struct Planted {
 }
 
 impl Planted {
+    /// Whether the Jepsen tier must catch this bug too.
+    pub fn is_for_jepsen(&self) -> bool {
+        (is_node_bug(self.name) || self.name == lock::IGNORES_FENCE) && self.violates != [CONTRACT]
+    }
+
     /// The planner for this bug's runs.
     pub fn planner(&self, usual: Planner) -> Planner {
         Planner { interval_ms: self.interval.map(|seconds| seconds * 1_000).or(usual.interval_ms), ..usual }
@@ -61,6 +67,11 @@ const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'s
 /// A bug in the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
 const fn of_scanner(name: &'static str) -> Planted {
     row(name, Kind::ScanExactlyOnce, Nemesis::None, &["S9", "S6"])
+}
+
+/// A bug that only the contract load reaches. The Jepsen tier has no such load.
+const fn of_contract(name: &'static str) -> Planted {
+    Planted { min_time_limit: 20, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[CONTRACT]) }
 }
 
 const fn always(row: Planted) -> Planted {
@@ -108,6 +119,11 @@ pub const ALL: &[Planted] = &[
     row("restart-drops-tail", Kind::CrashRecovery, Nemesis::KillRandomNode, &["S8", "S2", "L", "node"]),
     // A new node catches up from a snapshot, and then receives retries of requests that other nodes have answered.
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
+    // A restarted node rebuilds its op logs from a snapshot.
+    row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[DIGEST, CONTRACT]),
+    of_contract("limit-off-by-one"),
+    of_contract("lease-length-unchecked"),
+    of_contract("removal-ends-lease"),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
     // Gossip must be relayed through a third node, which needs a bridge partition. A run's first partition is
@@ -173,12 +189,7 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
 
 /// Whether a bug is planted in the nodes, and not in the programs that use them.
 pub fn is_node_bug(name: &str) -> bool {
-    is_jepsen_bug(name) && name != lock::IGNORES_FENCE
-}
-
-/// Whether the Jepsen tier can plant a bug. It cannot plant those of the scanner and of `gossipctl`.
-pub fn is_jepsen_bug(name: &str) -> bool {
-    !scan::is_of_scanner(name) && !job::is_job_bug(name)
+    !scan::is_of_scanner(name) && !job::is_job_bug(name) && name != lock::IGNORES_FENCE
 }
 
 #[cfg(test)]

@@ -32,6 +32,33 @@ impl From<Validity> for Status {
     }
 }
 
+/// The checker that compares the nodes' states after the load.
+pub const DIGEST: &str = "digest";
+/// The checker of the contract load.
+pub const CONTRACT: &str = "contract";
+
+/// The result of a checker whose input is not in the history.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct CheckerResult {
+    /// [`DIGEST`] or [`CONTRACT`].
+    pub name: String,
+    /// The checker's verdict.
+    pub verdict: Status,
+    /// What it checked, or what failed.
+    pub detail: String,
+}
+
+impl From<&CheckerResult> for Checker {
+    fn from(CheckerResult { name, verdict, detail }: &CheckerResult) -> Self {
+        let validity = match verdict {
+            Status::Pass => Validity::True,
+            Status::Unknown => Validity::Unknown,
+            Status::Fail => Validity::False,
+        };
+        Checker { name: name.clone(), validity, detail: detail.clone() }
+    }
+}
+
 /// The outcome of one run.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct RunResult {
@@ -48,6 +75,7 @@ pub struct RunResult {
     /// The command that repeats the run.
     pub reproduction: String,
     /// The ids of the violated guarantees, sorted. `L` is linearizability, and `node` a node that crashed or logged an error.
+    /// [`DIGEST`] and [`CONTRACT`] stand for their checkers' findings.
     pub violated: Vec<String>,
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
@@ -60,6 +88,9 @@ pub struct RunResult {
     /// How often each rare event occurred. Only local runs count them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub events: BTreeMap<String, u64>,
+    /// The counts of the contract's [coverage table](crate::coverage). Only local runs count them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub coverage: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.
     pub reasons: Vec<String>,
     /// The harness failed before a verdict, and there is no evidence of a bug in the service. Only such a run may be retried.
@@ -73,6 +104,7 @@ impl RunResult {
     /// The result of a run that was checked.
     pub fn new(run: &RunInfo, verdict: &Verdict) -> Self {
         let violated = violated(verdict);
+        let checkers = [verdict.own_checker().as_slice(), &verdict.checkers].concat();
         RunResult {
             verdict: verdict.validity.into(),
             workload: run.workload.clone(),
@@ -86,9 +118,10 @@ impl RunResult {
                 .longest_outage()
                 .map(|outage| (outage.length() / 1_000_000) as f64 / 1e3),
             events: BTreeMap::new(),
+            coverage: BTreeMap::new(),
             reasons: reasons(verdict, &violated),
             violated,
-            failed_checkers: failed_checkers(verdict.own_checker().as_slice(), &verdict.diagnostics.system),
+            failed_checkers: failed_checkers(&checkers, &verdict.diagnostics.system),
             retryable: false,
             folder: None,
         }
@@ -118,6 +151,8 @@ fn violated(verdict: &Verdict) -> Vec<String> {
     if !verdict.diagnostics.system.is_empty() {
         ids.push("node".into());
     }
+    let failed = failed_checkers(&verdict.checkers, &[]);
+    ids.extend(failed.into_iter().filter(|name| name == DIGEST || name == CONTRACT));
     ids.sort_unstable();
     ids.dedup();
     ids

@@ -1,6 +1,7 @@
 //! One test run: start the cluster, apply load and faults, heal the faults, check liveness, read the final state, and write the
 //! reports.
 
+mod digest;
 mod finish;
 mod programs;
 mod results;
@@ -142,6 +143,7 @@ impl Run {
             stage.diagnostics.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
+        let (coverage, checkers) = (stage.coverage.clone(), std::mem::take(&mut stage.checkers));
         let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
         store.put("executed.edn", Ok(executed.to_edn()));
         diagnostics.notes.push(format!("tuning: {}", Tuning::draw(spec.seed)));
@@ -162,7 +164,9 @@ impl Run {
                 &std::fs::read(folder.file(&format!("{name}.log"))).unwrap_or_default(),
             ));
         }
-        store.conditions = Conditions { steps, starved, events: events.counts(), ..self.conditions() };
+        let coverage = coverage.counts(&ops);
+        store.conditions =
+            Conditions { steps, starved, events: events.counts(), coverage, checkers, ..self.conditions() };
         diagnostics.system.extend(cluster.deaths().iter().cloned());
         check_logs(spec.nodes, &folder, &mut diagnostics);
         if let Some(lack) = cluster.lack() {

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::guards::Guards;
+use crate::coverage::Coverage;
 use crate::events::Events;
 use crate::recorder::Recorder;
 use crate::workload::NodeAddress;
@@ -35,6 +36,8 @@ pub struct Context {
     pub recorder: Recorder,
     /// The counters of rare events.
     pub events: Events,
+    /// The counts of the contract's coverage table.
+    pub coverage: Coverage,
     /// The run's seed.
     pub seed: u64,
     /// Becomes true when the load ends.

@@ -7,10 +7,11 @@ use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Verdict, judge};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
-use crate::events;
+use crate::result::CheckerResult;
 use crate::schedule::Nemesis;
 use crate::starvation::{self, Period};
 use crate::workload::Kind;
+use crate::{coverage, events};
 
 /// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
 ///
@@ -56,6 +57,12 @@ pub struct Conditions {
     /// How often each rare event occurred. Empty if they were not counted.
     #[serde(default)]
     pub events: events::Counts,
+    /// The counts of the contract's coverage table. Empty if they were not counted.
+    #[serde(default)]
+    pub coverage: events::Counts,
+    /// The results of the checkers whose input is not in the history.
+    #[serde(default)]
+    pub checkers: Vec<CheckerResult>,
 }
 
 /// The defaults for a run that stored no conditions.
@@ -69,6 +76,8 @@ impl Default for Conditions {
             scanned: false,
             starved: Vec::new(),
             events: events::Counts::new(),
+            coverage: events::Counts::new(),
+            checkers: Vec::new(),
         }
     }
 }
@@ -103,8 +112,9 @@ impl Criteria<'_> {
         diagnostics.harness.extend(recording.warning());
         self.check_schedule(&recording.ops, diagnostics);
         diagnostics.notes.extend(events::summary(&self.conditions.events));
+        diagnostics.notes.extend(coverage::summary(&self.conditions.coverage));
         diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
-        judge(&recording.ops, &options)
+        Ok(judge(&recording.ops, &options)?.with_checkers(self.conditions.checkers.iter().map(Into::into).collect()))
     }
 
     fn check_schedule(&self, ops: &[Op], diagnostics: &mut Diagnostics) {

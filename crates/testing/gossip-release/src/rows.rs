@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use gossip_harness::coverage;
+use gossip_harness::events::Counts;
 use gossip_harness::result::{RunResult, Status};
 
 use crate::settings::Tier;
@@ -137,9 +139,9 @@ impl Row {
     }
 }
 
-/// The comparisons of each check and the occurrences of each rare event, unless zero: `S1 12, S2 40, guard-lost 2`.
+/// The comparisons of each check, the rare events and the contract's coverage, unless zero: `S1 12, guard-lost 2, NOT_OWNER 3`.
 pub(crate) fn check_counts(result: &RunResult) -> String {
-    let counts = result.checks.iter().chain(&result.events).filter(|(_, count)| **count > 0);
+    let counts = result.checks.iter().chain(&result.events).chain(&result.coverage).filter(|(_, count)| **count > 0);
     let outage = result.longest_outage_s.map(|seconds| format!("{OUTAGE_MS} {:.0}", seconds * 1000.0));
     counts.map(|(id, count)| format!("{id} {count}")).chain(outage).collect::<Vec<_>>().join(", ")
 }
@@ -147,6 +149,16 @@ pub(crate) fn check_counts(result: &RunResult) -> String {
 /// The part of a note that lists an earlier attempt.
 pub(crate) fn earlier_attempt(reason: &str) -> String {
     format!("{REPEATED} ({reason})")
+}
+
+/// The sums of the local runs' [counts](check_counts).
+pub(crate) fn local_counts<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Counts {
+    let mut sums = Counts::new();
+    for (name, count) in rows.into_iter().filter(|row| row.tier == Tier::Local).flat_map(Row::counts) {
+        let sum = sums.entry(name.into()).or_default();
+        *sum = sum.saturating_add(count);
+    }
+    sums
 }
 
 /// Why a run did not pass, as a short message.
@@ -190,21 +202,26 @@ pub(crate) fn tally(rows: &[&Row]) -> String {
     distinct(rows.iter().map(|row| row.verdict)).into_iter().map(count).collect::<Vec<_>>().join(", ")
 }
 
-/// A Markdown section for each tier, with a table of its rows.
+/// A Markdown section for each tier, with a table of its rows. The contract's coverage gets one table for all local runs.
 pub(crate) fn sections(rows: &[Row]) -> String {
     let mut text = String::new();
     for (tier, rows) in by_tier(rows) {
         let _ = write!(text, "\n## {}\n\n{}\n\n", tier.name(), tally(&rows));
         text += "| run | nemesis | nodes | seed | verdict | seconds | checks | note | command |\n";
         text += "|---|---|---|---|---|---|---|---|---|\n";
-        for row in rows {
+        for row in &rows {
             let [what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = row.cells();
+            let is_shown = |count: &&str| coverage::entries().all(|entry| count.split(' ').next() != Some(entry));
+            let checks = checks.split(", ").filter(is_shown).collect::<Vec<_>>().join(", ");
             let verdict = if row.verdict.status() == Some(Status::Pass) { verdict } else { format!("**{verdict}**") };
             let command = if row.command.is_empty() { command } else { format!("`{command}`") };
             let _ = writeln!(
                 text,
                 "| {what} | {nemesis} | {nodes} | {seed} | {verdict} | {seconds} | {checks} | {note} | {command} |"
             );
+        }
+        if tier == Tier::Local {
+            let _ = write!(text, "\n### Contract coverage\n\n{}", coverage::table(&local_counts(rows)));
         }
     }
     text

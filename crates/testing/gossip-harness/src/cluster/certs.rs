@@ -10,15 +10,16 @@ use super::process::Environment;
 
 /// A folder with a CA and its certificates.
 #[derive(Debug)]
-pub(super) struct Certs(PathBuf);
+pub(super) struct Certs(pub(super) PathBuf);
 
 impl Certs {
-    /// Creates certificates for `nodes` and for an operator, using the `gossipctl` next to this program.
+    /// Creates certificates for `nodes`, an operator and callers with fewer rights, using the `gossipctl` next to this program.
     pub(super) fn make(folder: PathBuf, nodes: &[&str]) -> Result<Certs> {
         std::fs::create_dir(&folder).with_context(|| format!("creating {}", folder.display()))?;
         let gossipctl =
             std::env::current_exe().context("finding this program's own folder")?.with_file_name("gossipctl");
-        for what in [&["init"][..], &[&["node"], nodes].concat(), &["client", "operator"]] {
+        let clients = ["operator", "worker/*", "reader/*", "operator/other"].map(|role| vec!["client", role]);
+        for what in [vec!["init"], [&["node"], nodes].concat()].into_iter().chain(clients) {
             let mut command = Command::new(&gossipctl);
             command.arg("certs").args(what).arg("--dir").arg(&folder).stdin(Stdio::null());
             let made = command.output().with_context(|| format!("starting {}", gossipctl.display()))?;

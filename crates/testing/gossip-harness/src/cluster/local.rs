@@ -111,6 +111,11 @@ impl Cluster {
         self.certs.as_ref().map(Certs::environment).unwrap_or_default()
     }
 
+    /// The folder of the certificates, with TLS.
+    pub fn certs_folder(&self) -> Option<PathBuf> {
+        self.certs.as_ref().map(|certs| certs.0.clone())
+    }
+
     /// Starts the nodes and waits until all of them serve.
     ///
     /// # Errors

@@ -232,7 +232,8 @@ impl Store {
         self.put("report.txt", Ok(report.clone()));
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
         self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
-        let result = RunResult { events: self.conditions.events.clone(), ..RunResult::new(&info, &verdict) };
+        let Conditions { events, coverage, .. } = self.conditions.clone();
+        let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
         let validity = verdict.validity;
         let folder = self.folder.path().to_owned();

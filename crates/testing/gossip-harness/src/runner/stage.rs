@@ -11,8 +11,10 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::programs::Programs;
-use super::{CLOSERS, Run, Shared, finish};
+use super::{CLOSERS, Run, Shared, digest, finish};
 use crate::cluster::{Cluster, Node, NodeEnded};
+use crate::contract::{self, Contract};
+use crate::coverage::Coverage;
 use crate::events::{Event, Events};
 use crate::gate::PauseBarrier;
 use crate::machine::is_resource_error;
@@ -20,6 +22,7 @@ use crate::nemesis::Nemesis;
 use crate::progress::Progress;
 use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
+use crate::result::CheckerResult;
 use crate::scan::{self, Scanning};
 use crate::schedule::{Action, Schedule};
 use crate::side_load::flood::Flood;
@@ -46,6 +49,8 @@ pub(super) struct Stage<'a> {
     /// The schedule with the nodes that were really hit.
     pub(super) executed: Schedule,
     pub(super) events: Events,
+    pub(super) coverage: Coverage,
+    pub(super) checkers: Vec<CheckerResult>,
     /// The folder of the results.
     folder: PathBuf,
 }
@@ -56,6 +61,8 @@ impl<'a> Stage<'a> {
         Stage {
             run,
             cluster,
+            coverage: Coverage::new(recorder.clone()),
+            checkers: Vec::new(),
             recorder,
             diagnostics,
             missed_deadlines: Vec::new(),
@@ -97,9 +104,17 @@ impl<'a> Stage<'a> {
             tls: shared.tls.clone(),
             recorder: self.recorder.clone(),
             events: self.events.clone(),
+            coverage: self.coverage.clone(),
             seed: spec.seed,
             over: shared.over.subscribe(),
         });
+        let contract = Contract::start(contract::Settings {
+            nodes: shared.nodes.clone(),
+            certs: self.cluster.certs_folder(),
+            seed: spec.seed,
+            coverage: self.coverage.clone(),
+            over: shared.over.subscribe(),
+        })?;
         let begun = Instant::now();
         let programs = Programs::start(spec, &self.cluster, &self.recorder, &self.folder, LIVENESS)?;
         let mut nemesis =
@@ -166,6 +181,10 @@ impl<'a> Stage<'a> {
         self.diagnostics.harness.extend(errors);
         if let Some(flood) = flood {
             flood.finish(serves, &mut self.diagnostics).await;
+        }
+        self.checkers.extend(contract.finish().await);
+        if serves {
+            self.checkers.extend(digest::compare(&self.cluster).await);
         }
         if serves && spec.workload.restores() && !*stop.borrow() {
             progress.print("restoring a second cluster from a backup");

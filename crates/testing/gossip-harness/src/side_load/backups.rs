@@ -24,7 +24,10 @@ pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Res
         for (node, backup) in context.nodes.iter().zip(backups) {
             // The backup fails on a node that is down or partitioned, as it should.
             match backup.map_or(Ok(false), |backup| check(&backup, committed)) {
-                Ok(true) => context.events.add(Event::BackupTaken),
+                Ok(true) => {
+                    context.events.add(Event::BackupTaken);
+                    context.coverage.checked("ClusterService/Backup");
+                }
                 Ok(false) => {}
                 Err(problem) => violations.add(format!("S8: a linearizable backup from {} {problem}", node.name)),
             }

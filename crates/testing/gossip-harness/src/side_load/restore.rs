@@ -121,6 +121,10 @@ async fn contents(client: &Client) -> Result<Contents> {
     let mut contents = Contents::new();
     for tenant in all_pages!(|after| client.list_tenants(after, 0, Linearizable)) {
         let tenant = tenant.tenant;
+        // These have runs, items and locks that are deleted as the lease clock advances.
+        if tenant.starts_with(crate::contract::TENANTS) {
+            continue;
+        }
         let client = client.for_tenant(&tenant);
         for run in all_pages!(|after| client.list_runs(after, 0, Linearizable)) {
             let RunInfo { run, status, metadata, reason, counts, .. } = run;

@@ -1,10 +1,11 @@
 //! Finds the tests that a sign-off requires but that have no result.
 
+use gossip_harness::coverage;
 use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
 
 use crate::plan::{self, Run};
-use crate::rows::{Row, Verdict};
+use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
 
 /// Returns one message for each missing test.
@@ -26,18 +27,20 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
         for (kind, names) in missing(tier, &ran).into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
-        let unreached = unreached_events(&ran);
-        if tier == Tier::Local && !unreached.is_empty() {
-            add(format!("rare events that no run reached: {}", unreached.join(", ")));
+        if tier == Tier::Local {
+            let counts = rows::local_counts(ran);
+            let events = Event::ALL.iter().map(|event| event.name());
+            let unreached = events.filter(|event| counts.get(*event).is_none_or(|count| *count == 0)).collect();
+            let lists: [(&str, Vec<&str>); 2] = [
+                ("rare events that no run reached", unreached),
+                ("RPCs and reasons that no run covered", coverage::missing(&counts)),
+            ];
+            for (kind, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+                add(format!("{kind}: {}", names.join(", ")));
+            }
         }
     }
     gaps
-}
-
-fn unreached_events(rows: &[&Row]) -> Vec<&'static str> {
-    let counts = || rows.iter().flat_map(|row| row.checks.split(", ")).filter_map(|count| count.split_once(' '));
-    let is_reached = |event: &str| counts().any(|(name, count)| name == event && count != "0");
-    Event::ALL.iter().map(|event| event.name()).filter(|event| !is_reached(event)).collect()
 }
 
 /// The names of the required runs without a row, by kind.

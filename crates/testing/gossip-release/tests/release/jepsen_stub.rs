@@ -47,6 +47,7 @@ pub(crate) fn calls(checkout: &Checkout, text: &str) -> usize {
 pub(crate) fn result(verdict: Status) -> RunResult {
     RunResult {
         events: Default::default(),
+        coverage: Default::default(),
         verdict,
         workload: String::new(),
         nemesis: String::new(),

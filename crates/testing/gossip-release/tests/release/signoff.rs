@@ -1,8 +1,8 @@
 //! Tests of the conditions for a valid sign-off.
 
 use gossip_harness::events::Event;
-use gossip_harness::mutants;
 use gossip_harness::workload::Kind;
+use gossip_harness::{coverage, mutants};
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{self, calls, pass, prepare, violation};
@@ -30,6 +30,9 @@ fn passed() -> Checkout {
     for event in Event::ALL {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
     }
+    for entry in coverage::missing(&Default::default()) {
+        rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {entry} 2\t-\t-\n").repeat(2);
+    }
     let mut add = |tier, what, verdict| rows += &format!("{tier}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
     for (tier, names) in [
         ("test", &["make test"][..]),
@@ -49,7 +52,7 @@ fn a_sign_off_with_every_run_is_valid() {
     let checkout = passed();
     checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
     let document = checkout.read("signoff-1.0.0.md");
-    let bugs = mutants::ALL.iter().filter(|bug| mutants::is_jepsen_bug(bug.name)).count();
+    let bugs = mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()).count();
     for line in [
         "| verdict | **valid** |",
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
@@ -58,6 +61,8 @@ fn a_sign_off_with_every_run_is_valid() {
         &format!("| L Linearizability | {} | 0 |", 6 * Kind::ALL.len()),
         "| java in control | openjdk 21.0 |",
         "| test | 1 valid | 1 |",
+        "| LockService/Lock | 4 | - |",
+        "| STOPPING | 0 | not required: * |",
         "<!-- rows -->",
         "| stale-read | * | caught | * | asymmetric-partition: caught by L | `JEPSEN_MUTANT_SEED=7 tools/jepsen-mutants stale-read` |",
     ] {
@@ -77,6 +82,11 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/^local\t/d", 2, "- tier local: not run"),
         (r"/^compatibility\tapi/d", 2, "- tier compatibility: 1 checks without a run: api"),
         (r"/guard-lost/d", 2, "- tier local: rare events that no run reached: guard-lost"),
+        (
+            r"/WatchRun\|NOT_OWNER/d",
+            2,
+            "- tier local: RPCs and reasons that no run covered: RunService/WatchRun, NOT_OWNER",
+        ),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
         (r"/^jepsen\tlock\tclock-skew\t/d", 2, "- tier jepsen: 1 pairs of * without a run: lock clock-skew"),
         (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 2 pairs of *: * slow-disk, * slow-disk"),
