@@ -7,7 +7,7 @@ BIN   := target/release
 BUILD  = $(CARGO) build --release --locked --workspace --bins
 
 .DEFAULT_GOAL := help
-.PHONY: help build verify test sim maelstrom jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
+.PHONY: help build verify test sim sim-client maelstrom jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
 
 help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -31,6 +31,9 @@ test: ## Linters, cargo test, planted bugs and the documented commands (ARGS=--s
 
 sim: ## Simulator: sweep the three levels for about a minute, print the coverage
 	$(CARGO) run --release --locked --bin gossip-sim -- sweep --levels 1,2,3 $(ARGS)
+
+sim-client: ## Simulator: the real client under faults, for a minute
+	$(CARGO) run --release --locked --manifest-path crates/testing/gossip-client-sim/Cargo.toml --target-dir target/client-sim -- sweep $(ARGS)
 
 maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs maelstrom on PATH or in MAELSTROM
 	CARGO="$(CARGO)" tools/maelstrom $(ARGS)

@@ -26,7 +26,7 @@ use lock::LOCK_HELP;
 pub use lock::Lock;
 pub use quota::{QuotaCommand, SetQuota};
 pub use run::{Create, PoolItems};
-pub use work::Work;
+pub use work::{Results, Work};
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 const AFTER_HELP: &str = "\
@@ -39,7 +39,8 @@ Exit codes:
   2    unknown: it may have taken effect; repeat it with the printed --op-id
   3    no response from any node; for `status` and `members`, from at least one
   4    `check` found the machines too slow
-  5    `wait`, `work`: the run failed or was cancelled, or failed items remain
+  5    `wait`, `work`: the run failed or was cancelled, failed items remain, or
+       the worker was drained. `run results`: results are missing
   6    `work`: too many items in a row failed on this machine
   7    `digest`: the nodes' states differ
   8    `digest`: not all nodes could be compared
@@ -139,7 +140,7 @@ pub enum Command {
     #[command(flatten)]
     Cluster(ClusterCommand),
     /// Check that all nodes have the same state
-    Digest(crate::digest::Args),
+    Digest,
     /// Test under load whether the machines are fast enough
     Check(Check),
     /// Back up the cluster, for `gossip-worker restore`
@@ -241,7 +242,7 @@ pub enum RunCommand {
     #[command(flatten)]
     Job(JobCommand),
     /// Print the output that `work --results` has stored: each item once, in input order
-    Results(crate::results::Args),
+    Results(Results),
     /// Print a run's changes until it ends
     Watch { run: String },
 }

@@ -9,10 +9,7 @@ use crate::args::Global;
 use crate::failure::Failure;
 use crate::show::{printable, table};
 
-#[derive(clap::Args, Debug)]
-pub struct Args {}
-
-pub(crate) async fn compare(client: &Client, global: &Global, _: Args, out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) async fn compare(client: &Client, global: &Global, out: &mut dyn Write) -> Result<(), Failure> {
     let comparison = client.compare_states().await?;
     let summary = printable(&comparison.to_string());
     let (verdict, outcome) = match comparison.agreement() {

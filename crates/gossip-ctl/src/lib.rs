@@ -151,7 +151,7 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
             print(out, &global, &report)?;
             return is_fast.then_some(()).ok_or(Failure::TooSlow);
         }
-        Command::Digest(command) => return digest::compare(&client()?, &global, command, out).await,
+        Command::Digest => return digest::compare(&client()?, &global, out).await,
         Command::Run(RunCommand::Results(command)) => return results::print(&client()?, &global, command, out).await,
         Command::Backup { file } => return backup::backup(&client()?, &global, &file, out).await,
         Command::Certs(command) => return certs::certs(&global, &command, out),

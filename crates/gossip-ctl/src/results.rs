@@ -13,23 +13,15 @@ use gossip_common::format::{count, number};
 use gossip_common::job::Job;
 use serde_json::json;
 
-use crate::args::Global;
+use crate::args::{Global, Results};
 use crate::failure::Failure;
 use crate::job;
 use crate::job::unsplit::Unsplit;
 use file::Record;
 pub(crate) use file::{Origin, ResultWriter};
 
-#[derive(clap::Args, Debug)]
-pub struct Args {
-    pub run: String,
-    /// The folder that the workers were given
-    #[arg(long, value_name = "DIR")]
-    pub results: PathBuf,
-}
-
 /// Prints the results that exist. Fails unless every item has one, or was skipped.
-pub(crate) async fn print(client: &Client, global: &Global, args: Args, out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) async fn print(client: &Client, global: &Global, args: Results, out: &mut dyn Write) -> Result<(), Failure> {
     let run = client.get_run(&args.run, Consistency::Linearizable).await?.value;
     let not_a_job = || Failure::rejected("WRONG_RUN_KIND", format!("{} is not a job, so it has no results", args.run));
     let job = job::of(&run)?.ok_or_else(not_a_job)?;
@@ -65,7 +57,7 @@ fn total<'a>(ranges: impl IntoIterator<Item = &'a Range<u64>>) -> u64 {
     ranges.into_iter().map(|items| items.end - items.start).sum()
 }
 
-fn explain(Args { run, results }: &Args, job: &Job, unfinished: u64, lost: u64) -> String {
+fn explain(Results { run, results }: &Results, job: &Job, unfinished: u64, lost: u64) -> String {
     let mut text = format!("{run}: no result for {} of {}.", number(unfinished + lost), count(job.items, "item"));
     if unfinished > 0 {
         text += &format!("\nUnfinished or failed: {}. See `gossipctl run progress {run}`.", number(unfinished));

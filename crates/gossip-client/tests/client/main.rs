@@ -4,6 +4,7 @@
 
 mod availability;
 mod calls;
+mod cancellation;
 mod guard;
 mod guard_retries;
 mod late_answers;

@@ -25,7 +25,7 @@ In a job (`run create --lines`, `--csv`, `--jsonl`, `--ids`, `--dates` or `--uui
 Without a placeholder, the item is appended. No shell is involved. Every item runs at least once, and again if its \
 worker dies before the next checkpoint. `work` exits with 0 only if every item of the job is done or skipped.
 
-The command gets GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER and GOSSIP_FENCE. It gets GOSSIP_ITEM, GOSSIP_FROM and \
+The command gets GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER, GOSSIP_SLOT and GOSSIP_FENCE. It gets GOSSIP_ITEM, GOSSIP_FROM and \
 GOSSIP_TO where they apply.
 
 In a run with shards from `shard register`, the command runs once per shard, and {} is not replaced. It also gets:
@@ -45,7 +45,8 @@ the item. `checkpoint` saves any text as the item's cursor, and the next command
 item moves to another worker, the command gets SIGTERM.
 
 In every kind of run, the command and its children are killed before another worker can get the shard. \
-gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number.";
+gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number. \
+Outside a pool, SIGUSR1 lets the running commands finish, and starts no more.";
 
 /// The items of a job. Any one of these flags creates, partitions and starts the run. The command is safe to repeat.
 #[derive(Args, Debug)]

@@ -94,3 +94,12 @@ fn start_interval(rate: &str) -> Result<Duration, String> {
         None => Err("use a whole number above zero and a time, such as 10/s, 100/m or 1/5s".into()),
     }
 }
+
+/// The arguments of `run results`.
+#[derive(Args, Debug)]
+pub struct Results {
+    pub run: String,
+    /// The folder that the workers were given
+    #[arg(long, value_name = "DIR")]
+    pub results: PathBuf,
+}

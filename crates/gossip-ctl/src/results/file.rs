@@ -49,7 +49,6 @@ pub(crate) struct Origin {
 pub(crate) struct ResultWriter {
     path: PathBuf,
     file: File,
-    run_metadata: Vec<u8>,
     /// Set while a record is incomplete. A reader stops there, so nothing may follow it.
     is_torn: Mutex<bool>,
 }
@@ -61,11 +60,7 @@ impl ResultWriter {
         let path = folder.join(format!("{}.{EXTENSION}", client.op_id()));
         let file = create_durably(&path)
             .map_err(|error| Failure::Usage(format!("cannot store results in {}: {error}", root.display())))?;
-        Ok(ResultWriter { path, file, run_metadata: run.metadata, is_torn: Mutex::new(false) })
-    }
-
-    pub(crate) fn belongs_to(&self, run: &RunInfo) -> bool {
-        self.run_metadata == run.metadata
+        Ok(ResultWriter { path, file, is_torn: Mutex::new(false) })
     }
 
     /// Appends a record. `copy` passes the `length` bytes of the output to its argument.

@@ -8,7 +8,8 @@ use gossip_common::job::{Job, Kind};
 use gossip_common::logs;
 use serde_json::{Map, Value, json};
 
-use super::job::template::{Items, SLOT, Template};
+use super::environment;
+use super::job::template::{Items, Template};
 use super::messages::Invocation;
 use super::review;
 use crate::args::Work;
@@ -21,6 +22,11 @@ use crate::pages;
 use crate::show::{Report, printable};
 
 pub(crate) async fn dry_run(client: &Client, json: bool, args: &Work, out: &mut dyn Write) -> Result<(), Failure> {
+    if args.persistent {
+        return Err(Failure::Usage(
+            "--dry-run prints a command for each item, so it cannot be used with --persistent".into(),
+        ));
+    }
     let run = &args.run;
     let load = client.run_load(run, Consistency::Linearizable).await?.value;
     match load.run.status {
@@ -72,7 +78,7 @@ fn print_job(printer: &mut Printer<'_>, job: &Job, shards: &[ShardInfo], args: &
             for start in todo.clone().step_by(usize::try_from(batch).unwrap_or(usize::MAX)) {
                 let positions = start..start.saturating_add(batch).min(todo.end);
                 let slot = printer.printed % u64::from(args.slots()) + 1;
-                let variables = vec![(SLOT.into(), Some(slot.to_string().into()))];
+                let variables = vec![environment::of_slot(slot as u16)];
                 let fields = printer.json.then(|| positions.clone().map(|at| items.fields(at)).collect()).flatten();
                 printer.print(&items.name(&positions), fields, template.expand(&items, &positions, variables))?;
             }

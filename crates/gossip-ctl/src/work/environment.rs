@@ -10,6 +10,8 @@ pub(super) const START: &str = "GOSSIP_START";
 pub(super) const END: &str = "GOSSIP_END";
 pub(super) const CURSOR: &str = "GOSSIP_CURSOR";
 
+pub(super) const SLOT: &str = "GOSSIP_SLOT";
+
 /// A variable without a value must be unset.
 pub(super) type Variables = Vec<(String, Option<OsString>)>;
 
@@ -24,7 +26,7 @@ pub(super) fn apply(variables: &Variables, command: &mut Command) {
 
 /// `slot` numbers a worker's parallel commands, from 1.
 pub(super) fn of_slot(slot: u16) -> (String, Option<OsString>) {
-    ("GOSSIP_SLOT".into(), Some(slot.to_string().into()))
+    (SLOT.into(), Some(slot.to_string().into()))
 }
 
 pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {

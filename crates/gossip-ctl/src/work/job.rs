@@ -81,10 +81,8 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
 async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Failure> {
     let mut ready = None;
     while let Some(guard) = claim::next(cx, ready.take()).await? {
-        let Some(run) = cx.worker.verify_run(&guard, Some(&cx.job)).await? else { continue };
-        if cx.output.results().is_some_and(|results| !results.belongs_to(&run)) {
-            let _ = guard.give_back().await;
-            return Err(Failure::Incomplete(format!("{} was reset or created again; restart this worker", run.run)));
+        if !cx.worker.verify_run(&guard, Some(&cx.job)).await? {
+            continue;
         }
         let next = shard::process(cx, &guard, runner).await;
         // The lease may still be live even if the guard considers it lost. If the release fails, the lease expires.

@@ -25,7 +25,9 @@ pub(super) async fn review(client: &Client, load: &RunLoad, args: &Work) -> Resu
              redirections run a shell: -- sh -c 'SCRIPT'"
         )));
     }
-    let found = if load.pool {
+    let found = if args.persistent {
+        Ok(Vec::new())
+    } else if load.pool {
         mistakes::check_pool(command).and_then(|()| mistakes::find(command, Kind::Lines, None))
     } else if let Some(job) = job::of(&load.run)? {
         mistakes::find(command, job.kind, job::layout(client, &load.run.run, &job).await?.as_ref())

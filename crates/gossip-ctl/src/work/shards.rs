@@ -33,7 +33,7 @@ pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
     let has_run = Cell::new(false);
     let slot = async |slot| {
         while let Some(guard) = worker.claim().await? {
-            if worker.verify_run(&guard, None).await?.is_none() {
+            if !worker.verify_run(&guard, None).await? {
                 continue;
             }
             busy.set(busy.get() + 1);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use gossip_client::{Client, Consistency, Cursor, Error, LeaseGuard, LeaseOptions, Reason, RunInfo};
+use gossip_client::{Client, Consistency, Cursor, Error, LeaseGuard, LeaseOptions, Reason};
 use gossip_common::job::Job;
 use gossip_common::logs;
 use serde_json::json;
@@ -78,26 +78,23 @@ impl Worker {
     }
 
     /// Checks that the run's job definition, or its absence, is unchanged since this worker started. The run may have
-    /// been deleted and recreated, and its positions would then refer to other items. Returns the run, or `None` if
+    /// been deleted and recreated, and its positions would then refer to other items. Returns `false` if
     /// the lease was lost first.
-    pub(super) async fn verify_run(
-        &self,
-        guard: &LeaseGuard,
-        expected: Option<&Job>,
-    ) -> Result<Option<RunInfo>, Failure> {
+    pub(super) async fn verify_run(&self, guard: &LeaseGuard, expected: Option<&Job>) -> Result<bool, Failure> {
         while guard.check().is_ok() {
             match self.client.get_run(self.run(), Consistency::Linearizable).await {
-                Ok(run) if crate::job::of(&run.value)?.as_ref() == expected => return Ok(Some(run.value)),
+                Ok(run) if crate::job::of(&run.value)?.as_ref() == expected => return Ok(true),
                 Ok(_) => {
                     let _ = guard.give_back().await;
-                    let message = format!("{} was deleted and created again with different items", self.run());
+                    let message =
+                        format!("{} was reset, or deleted and created again; restart this worker", self.run());
                     return Err(Failure::Incomplete(message));
                 }
                 Err(error) if error.is_passing() || error.kind() == Reason::Unauthenticated => sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// Saves a checkpoint, retrying while the lease is held. Returns `false` if the lease was lost first.

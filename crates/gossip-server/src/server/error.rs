@@ -49,7 +49,8 @@ fn detail(rejection: &Rejection) -> ErrorDetail {
 fn remedy(rejection: &Rejection) -> &'static str {
     match rejection {
         Rejection::LimitExceeded { field, .. } if field.starts_with("quota.") => {
-            ". Delete ended runs with `gossipctl run delete`, or raise the quota. `gossipctl quota` shows its use"
+            ". Delete ended runs with `gossipctl run delete`, or raise the quota. A lock counts until it has been \
+             unused for a minute. `gossipctl quota` shows its use"
         }
         _ => "",
     }

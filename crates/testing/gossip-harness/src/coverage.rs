@@ -47,7 +47,7 @@ pub fn missing(counts: &Counts) -> Vec<&'static str> {
     entries().filter(|entry| exception(entry).is_none() && counts.get(*entry).is_none_or(|count| *count == 0)).collect()
 }
 
-/// The line for a run's report. `None` if the run counted nothing.
+/// The counts in one line, for reports. `None` if the run counted nothing.
 pub fn summary(counts: &Counts) -> Option<String> {
     let missing = missing(counts);
     let share = |are_rpcs: bool| {
@@ -55,7 +55,7 @@ pub fn summary(counts: &Counts) -> Option<String> {
         let required = entries().filter(is_wanted).count();
         format!("{} of {required}", required - missing.iter().copied().filter(is_wanted).count())
     };
-    let line = format!("contract coverage: {} RPCs checked under faults, {} reasons seen", share(true), share(false));
+    let line = format!("{} RPCs checked under faults, {} reasons seen", share(true), share(false));
     (!counts.is_empty()).then_some(line)
 }
 

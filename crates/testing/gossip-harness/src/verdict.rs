@@ -112,7 +112,9 @@ impl Criteria<'_> {
         diagnostics.harness.extend(recording.warning());
         self.check_schedule(&recording.ops, diagnostics);
         diagnostics.notes.extend(events::summary(&self.conditions.events));
-        diagnostics.notes.extend(coverage::summary(&self.conditions.coverage));
+        diagnostics
+            .notes
+            .extend(coverage::summary(&self.conditions.coverage).map(|line| format!("contract coverage: {line}")));
         diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
         Ok(judge(&recording.ops, &options)?.with_checkers(self.conditions.checkers.iter().map(Into::into).collect()))
     }

@@ -25,7 +25,8 @@ fn an_rpc_counts_only_during_a_fault() {
     let kill = |time: i64| format!("{{:process :nemesis :type :info :f :kill :value [\"n1\"] :time {time}}}");
     assert_eq!(counted(&kill(0)), ["LockService/Lock"]);
     assert_eq!(counted(&kill(1 << 60)), [""; 0]);
-    let failed = |reason: &str| format!("{{:process 0 :type :fail :f :renew :value nil :error [:{reason} \"\"] :time 1}}");
+    let failed =
+        |reason: &str| format!("{{:process 0 :type :fail :f :renew :value nil :error [:{reason} \"\"] :time 1}}");
     assert_eq!(counted(&failed("not-leader")), ["NOT_LEADER"]);
     assert_eq!(counted(&failed("lease-expired")), [""; 0]);
 }

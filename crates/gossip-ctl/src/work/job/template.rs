@@ -12,15 +12,12 @@ use gossip_common::job::Kind;
 pub(in crate::work) use super::items::Items;
 use super::shell::placeholders::{self, Context};
 use super::shell::{self, Shell};
-use crate::work::environment::Variables;
+use crate::work::environment::{SLOT, Variables};
 use crate::work::messages::Invocation;
 use syntax::{Token, Value};
 
 /// More items than this do not fit into a command line.
 const MAX_ARGUMENTS: u64 = 100_000;
-
-/// The variable that has the value of `{%}`.
-pub(in crate::work) const SLOT: &str = "GOSSIP_SLOT";
 
 const UNSAFE_ITEM: &str =
     "the item has special characters, and the script would parse this {} as code; use \"$GOSSIP_ITEM\" or \"$1\" there";

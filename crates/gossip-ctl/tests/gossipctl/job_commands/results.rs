@@ -104,3 +104,15 @@ fn the_results_of_another_job_are_not_used() {
     let (out, err) = results(&fixture, 5);
     assert!(out.is_empty() && err.contains("Done, but not stored"), "{out}{err}");
 }
+
+#[test]
+fn the_results_of_an_earlier_run_with_the_same_name_are_not_used() {
+    let fixture = Fixture::with_job("--ids 0..2");
+    for lines in [&["run delete r", "run create r --ids 0..2"][..], &["run reset r"]] {
+        fixture.node.json("run reset r");
+        expect_exit(0, fixture.command("work r --results out -- echo").output());
+        lines.iter().for_each(|line| drop(fixture.node.json(line)));
+        expect_exit(0, fixture.command("work r -- true").output());
+        assert_eq!(results(&fixture, 5).0, "");
+    }
+}

@@ -71,7 +71,7 @@ fn a_shell_can_run_the_lines_of_a_dry_run() {
 #[test]
 fn wait_has_a_deadline_and_timeout_points_to_it() {
     let fixture = Fixture::with_job("--ids 0..2");
-    assert!(expect_exit(7, fixture.command("wait r --deadline 200ms").output()).1.contains("within 200ms"));
+    assert!(expect_exit(9, fixture.command("wait r --deadline 200ms").output()).1.contains("within 200ms"));
     assert!(expect_exit(0, fixture.command("work r --timeout=1m -- true").output()).1.contains("use --stall"));
     assert!(expect_exit(0, fixture.command("--timeout 1m wait r").output()).1.contains("use --deadline"));
     assert_eq!(expect_exit(0, fixture.command("wait r").env("GOSSIP_TIMEOUT", "1m").output()).1, "");

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use gossip_check::invariants::Invariant;
+use gossip_harness::coverage;
 use gossip_harness::result::Status;
 
 use crate::environment::{self, Facts};
@@ -91,6 +92,8 @@ impl fmt::Display for Document<'_> {
         }
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
         writeln!(f, "| longest outage | {} |", self.longest_outage())?;
+        let coverage = coverage::summary(&rows::local_counts(self.rows));
+        writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
         for (title, lines) in [

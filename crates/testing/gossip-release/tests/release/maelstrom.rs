@@ -13,7 +13,7 @@ fn checkout(valid: &str, after: &str) -> Checkout {
         {after}"
     );
     checkout.script("path/maelstrom", &script);
-    // The script would wait two minutes for a hub to pause.
+    // The script would wait two minutes for a node to pause.
     checkout.script("path/sleep", "true");
     checkout.expect(0, "sed -i 's/{1..120}/1/' tools/maelstrom");
     checkout
@@ -47,12 +47,12 @@ fn a_run_without_results_does_not_reuse_the_previous_ones() {
 }
 
 #[test]
-fn a_run_whose_hub_was_never_paused_is_unknown() {
+fn a_run_whose_node_was_never_paused_is_unknown() {
     let checkout = checkout("true", "");
-    checkout.expect(0, r#"sed -i 's/^echo|300|0|||/echo|300|0||hub-pause|/' tools/maelstrom"#);
-    assert_line(&checkout.expect(2, "tools/maelstrom echo"), "no hub to pause");
+    checkout.expect(0, r#"sed -i 's/^echo|300|0|||/echo|300|0||pause|/' tools/maelstrom"#);
+    assert_line(&checkout.expect(2, "tools/maelstrom echo"), "no node to pause");
     checkout.expect(2, "tools/nightly maelstrom");
-    checkout.assert_row("maelstrom|echo|hub-pause|1|-|unknown|*");
+    checkout.assert_row("maelstrom|echo|pause|1|-|unknown|*");
 }
 
 #[test]
