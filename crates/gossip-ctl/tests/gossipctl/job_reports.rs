@@ -148,7 +148,9 @@ fn progress_shows_the_running_item_with_the_fence_that_its_command_sees() {
     let worker =
         fixture.worker("--worker me", "echo $GOSSIP_FENCE > fence; until [ -e go ]; do sleep 0.05; done").spawn();
     let running = || fixture.node.json("run progress r")["running"][0].clone();
-    until("the fence is recorded", || running()["fence"].to_string() == fixture.file("fence").trim());
+    until("the fence is recorded", || {
+        fixture.file("fence").trim().parse::<u64>().is_ok_and(|fence| running()["fence"] == fence)
+    });
     let item = running();
     assert!(
         item["item"] == json!("41") && item["worker"] == json!("me") && item["age_ms"].as_u64() > Some(0),

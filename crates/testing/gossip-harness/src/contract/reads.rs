@@ -99,7 +99,8 @@ impl Tenant {
                             let view = views::shard(run, name, &run.shards[name], seen.shards.get(row));
                             if omit_metadata { v1::Shard { metadata: Vec::new(), ..view } } else { view }
                         };
-                        Ok(v1::ListShardsResponse { shards: names.into_iter().enumerate().map(view).collect(), next, read: seen.read })
+                        let shards = names.into_iter().enumerate().map(view).collect();
+                        Ok(v1::ListShardsResponse { shards, next, read: seen.read, fence_offset: seen.fence_offset })
                     }
                 )
             }
