@@ -149,6 +149,8 @@ pub enum Output<M: StateMachine> {
         token: Token,
         /// The log index whose state was read.
         applied: u64,
+        /// The lease clock at that index. The group may have applied further entries since.
+        stamp: u64,
         /// The state machine's response.
         view: M::View,
     },

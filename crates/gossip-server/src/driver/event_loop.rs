@@ -350,9 +350,8 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                     let _ = reply.send(result.map_err(|rejection| Failure::Rejected(rejection, place)));
                 }
             }
-            Output::Read { token, applied, view } => {
+            Output::Read { token, applied, stamp: lease_clock_ms, view } => {
                 if let Some((Responder::Read(reply), room)) = self.waiting.remove(&token) {
-                    let lease_clock_ms = self.group.machine().clock().0;
                     let read = view.map(|view| ReadAnswer { view, applied, lease_clock_ms, room: room.bytes });
                     let place = Decided { index: applied, effect: 0, stamp: lease_clock_ms };
                     let _ = reply.send(read.map_err(|rejection| Failure::Rejected(rejection, place)));

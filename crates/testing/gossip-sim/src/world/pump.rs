@@ -74,7 +74,7 @@ impl World {
                 Output::Applied { token, answer, place: at } => {
                     self.respond(place, token, Reply::Applied(answer, Some(at)));
                 }
-                Output::Read { token, applied, view } => self.respond(place, token, Reply::Read { applied, view }),
+                Output::Read { token, applied, view, .. } => self.respond(place, token, Reply::Read { applied, view }),
                 Output::Changed { token, .. } => self.respond(place, token, Reply::Changed),
                 Output::Refused { token, refusal } => self.respond(place, token, Reply::Refused(refusal)),
                 // The simulated network never alters a message, so the core has rejected a message that the core itself produced.
