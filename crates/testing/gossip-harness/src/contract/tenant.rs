@@ -88,12 +88,15 @@ impl Tenant {
         Request { tenant: self.name.clone(), run: run.into(), op_id: format!("{:032x}", rng.wide()).into(), mutation }
     }
 
-    /// The requests that delete this tenant's runs, the first one last.
+    /// The requests that replace this tenant's runs by an empty one, the first request last. Too many tenants without any run
+    /// would raise the fences of new tenants.
     pub(super) fn cleanup(self, rng: &mut Stream) -> Vec<Request> {
         let runs = self.model.runs().map(|([_, run], _)| run).filter(|run| ***run != *values::LOCKS);
         let mutations = || [Mutation::DeleteRun, Mutation::CancelRun { reason: "abandoned".into() }];
         let pairs = runs.flat_map(|run| mutations().map(|mutation| (run, mutation)));
-        pairs.map(|(run, mutation)| self.request(rng, run, mutation)).collect()
+        let mut requests = vec![self.request(rng, "kept", Mutation::CreateRun { metadata: [].into() })];
+        requests.extend(pairs.map(|(run, mutation)| self.request(rng, run, mutation)));
+        requests
     }
 
     /// Sends a request and checks its response. Returns whether it took effect.
