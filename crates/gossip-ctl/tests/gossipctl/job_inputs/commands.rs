@@ -83,7 +83,7 @@ fn wait_has_a_deadline_and_timeout_points_to_it() {
 fn run_list_and_run_get_count_the_items_of_a_job() {
     let fixture = Fixture::with_job("--ids 1..=15");
     fixture.node.json("run create plain");
-    expect_exit(0, fixture.command("work r -- true").output());
+    expect_exit(0, fixture.command("work r --batch 15 -- true {}").output());
     let list = fixture.node.ctl("run list").out;
     let rows: Vec<_> = list.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     assert_eq!(rows, ["plain open 0 0 0 0 0 -", "r done 0 0 15 0 0 15"]);
