@@ -257,16 +257,16 @@ impl ProcessTree {
         }
     }
 
-    /// Signals the command's process group, or all descendants if there is no such group. After the command has exited, its
-    /// id may belong to another group.
+    /// Signals the command's process group, or all descendants if there is no such group.
     fn signal_all(&self, signal: Signal) {
-        if self.exit.is_none() && killpg(self.command, signal).is_ok() {
-            return;
+        if !self.signal_group(signal) {
+            signal_descendants(signal);
         }
-        for process in table::descendants() {
-            // Ignore errors, because the process may have just exited.
-            let _ = kill(process.pid, signal);
-        }
+    }
+
+    /// Returns whether there is such a group. After the command has exited, its id may belong to another one.
+    fn signal_group(&self, signal: Signal) -> bool {
+        self.exit.is_none() && killpg(self.command, signal).is_ok()
     }
 
     /// Returns whether no process is left. Orphans become children of the supervisor, so it sees all descendants.
@@ -285,12 +285,17 @@ impl ProcessTree {
         }
     }
 
-    /// Kills the process group. Processes that left it are killed by later calls, as they become orphans.
+    /// A process that starts meanwhile outside the process group is killed by a later call.
     fn kill(&self) {
-        self.signal_all(Signal::SIGKILL);
-        for child in children() {
-            let _ = kill(child, Signal::SIGKILL);
-        }
+        self.signal_group(Signal::SIGKILL);
+        signal_descendants(Signal::SIGKILL);
+    }
+}
+
+fn signal_descendants(signal: Signal) {
+    for process in table::descendants() {
+        // Ignore errors, because the process may have just exited.
+        let _ = kill(process.pid, signal);
     }
 }
 
