@@ -3,6 +3,8 @@
 //! The timed interval includes `run create`. Each command prints its item, and a measurement counts only if every item
 //! appears in the output.
 
+mod python;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -39,7 +41,8 @@ pub(crate) async fn print() -> Result<()> {
     let endpoints = endpoints.join(",");
     let folder = tempfile::tempdir()?;
     straggler(&endpoints, folder.path())?;
-    trivial(&endpoints, folder.path())
+    trivial(&endpoints, folder.path())?;
+    python::print(&endpoints, folder.path())
 }
 
 fn straggler(endpoints: &str, folder: &Path) -> Result<()> {
