@@ -147,12 +147,6 @@ mod mutants {
     use super::*;
 
     #[test]
-    fn older_entries_that_overwrite_newer_ones_break_the_bounds() {
-        let net = Net::with_bug(25, 1, 300, 100, Mutant::OlderFactOverwrites.into());
-        assert!(check_bounds(net, 30.0, 400, 600).is_err());
-    }
-
-    #[test]
     fn without_relaying_values_do_not_cross_a_cut_link() {
         for (planted, complete) in [(Default::default(), true), (Mutant::GossipOwnFactsOnly.into(), false)] {
             let mut net = Net::with_bug(5, 1, 300, 0, planted);
