@@ -33,6 +33,8 @@ pub(crate) enum Action {
     Shrink(RunArgs),
     /// Run a seed several times and check that the runs are identical
     Meta(MetaArgs),
+    /// Run many seeds on the state machine alone, with boundary inputs, and compare it with the checker's model
+    Machine(MachineArgs),
 }
 
 #[derive(Debug, Args)]
@@ -139,6 +141,31 @@ pub(crate) struct MetaArgs {
     pub(crate) times: u32,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct MachineArgs {
+    /// The first seed
+    #[arg(long, env = "SIM_SEED", default_value_t = 1)]
+    pub(crate) seed: u64,
+    /// The number of seeds, instead of a time limit
+    #[arg(long, env = "SIM_SEEDS", value_parser = value_parser!(u64).range(1..))]
+    pub(crate) seeds: Option<u64>,
+    /// The time limit
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
+    pub(crate) seconds: u64,
+    /// The number of operations in each seed
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..=1_000_000))]
+    pub(crate) operations: u64,
+    /// Compare the whole state after each operation in every seed, instead of in one of 32
+    #[arg(long)]
+    pub(crate) thorough: bool,
+    /// Run only the first seed, and print every operation
+    #[arg(long)]
+    pub(crate) replay: bool,
+    /// Enable this planted bug (needs a build with the feature `mutants`)
+    #[arg(long)]
+    pub(crate) mutant: Option<String>,
+}
+
 /// The run lengths in a sweep.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lengths {
@@ -194,6 +221,12 @@ impl SweepArgs {
     }
 }
 
+impl MachineArgs {
+    pub(crate) fn planted(&self) -> anyhow::Result<Planted> {
+        planted(self.mutant.as_deref())
+    }
+}
+
 impl RunArgs {
     pub(crate) fn plan(&self, readable: bool) -> anyhow::Result<Plan> {
         let level = if self.swarm { Level::Swarm } else { self.level };
@@ -225,7 +258,7 @@ impl Cli {
     pub(crate) fn read() -> Result<Cli, clap::Error> {
         let matches = gossip_flags::forget_empty(Cli::command()).try_get_matches()?;
         if let Some((_, matches)) = matches.subcommand()
-            && matches.get_flag("swarm")
+            && is_on_command_line(matches, "swarm")
             && ["level", "levels"].into_iter().any(|id| is_on_command_line(matches, id))
         {
             let message = "--swarm replaces the level: give only one of them\n";

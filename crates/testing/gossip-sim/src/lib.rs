@@ -9,6 +9,7 @@ pub mod faults;
 pub mod fs;
 pub mod history;
 pub mod invariants;
+pub mod machine;
 pub mod reach;
 pub mod rng;
 pub mod run;

@@ -10,10 +10,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use args::{Action, Cli, Lengths, RunArgs, SweepArgs};
+use args::{Action, Cli, Lengths, MachineArgs, RunArgs, SweepArgs};
 use gossip_check::report::stdout;
 use gossip_sim::faults::options::Level;
 use gossip_sim::invariants::Violation;
+use gossip_sim::machine;
 use gossip_sim::reach::JUDGED;
 use gossip_sim::run::{Outcome, Plan, commit, run};
 use gossip_sim::shrink::shrink;
@@ -40,13 +41,16 @@ fn main() -> ExitCode {
             return if error.use_stderr() { ExitCode::from(BAD_ARGUMENTS) } else { ExitCode::SUCCESS };
         }
     };
-    gossip_sim::run::quiet_panics();
+    if !matches!(cli.command, Action::Machine(_)) {
+        gossip_sim::run::quiet_panics();
+    }
     let result = match &cli.command {
         Action::Run(args) => args.plan(false).and_then(|plan| run_seed(&plan, args)),
         Action::Replay(args) => args.plan(true).and_then(|plan| run_seed(&plan, args)),
         Action::Sweep(args) => sweep_all(args),
         Action::Shrink(args) => args.plan(false).map(|plan| shrink_one(&plan)),
         Action::Meta(args) => args.run.plan(true).map(|plan| meta(&plan, args.times)),
+        Action::Machine(args) => sweep_machine(args),
     };
     match result {
         Ok(code) => ExitCode::from(code),
@@ -204,6 +208,41 @@ fn print_sweep_verdict(results: &[LevelResult], requirements: Requirements) -> u
         Verdict::Unknown => UNKNOWN,
         Verdict::Violation => VIOLATION,
     }
+}
+
+/// Runs seeds on the state machine alone, until one fails.
+fn sweep_machine(args: &MachineArgs) -> anyhow::Result<u8> {
+    let planted = args.planted()?;
+    let seeds = if args.replay { Some(1) } else { args.seeds };
+    let started = Instant::now();
+    let mut report = machine::Report { trace: args.replay.then(String::new), ..machine::Report::default() };
+    let mut done = 0;
+    while seeds.map_or_else(|| started.elapsed().as_secs() < args.seconds, |seeds| done < seeds) {
+        let seed = args.seed.wrapping_add(done);
+        let plan = machine::Plan { seed, operations: args.operations, is_thorough: args.thorough, planted };
+        let checked = machine::run(&plan, &mut report);
+        report.trace.iter().for_each(stdout::text);
+        if let Err(violation) = checked {
+            let thorough = if args.thorough { " --thorough" } else { "" };
+            let mutant = args.mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
+            let operations = args.operations;
+            stdout::line(format_args!("VIOLATION {violation}\n  seed {seed}  commit {}", commit()));
+            stdout::line(format_args!(
+                "  gossip-sim machine --replay --seed {seed} --operations {operations}{thorough}{mutant}"
+            ));
+            return Ok(VIOLATION);
+        }
+        done += 1;
+    }
+    eprintln!("{:.0} seeds/s", done as f64 / started.elapsed().as_secs_f64());
+    let missing = report.missing();
+    if !args.replay && !missing.is_empty() {
+        stdout::line(format_args!("UNKNOWN these outcomes never occurred: {}", missing.join(", ")));
+        return Ok(UNKNOWN);
+    }
+    let operations: u64 = report.outcomes.values().sum();
+    stdout::line(format_args!("no violation in {done} seeds from {}, with {operations} operations", args.seed));
+    Ok(0)
 }
 
 fn shrink_one(plan: &Plan) -> u8 {

@@ -1,7 +1,6 @@
 //! Tests of the simulator: it is deterministic, finds no violation in the product, and catches each planted bug.
 
 mod crash_points;
-mod details;
 mod determinism;
 mod history;
 mod kept_seeds;

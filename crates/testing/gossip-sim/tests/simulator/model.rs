@@ -10,7 +10,7 @@ use gossip_sim::invariants::model::{Model, check_validation};
 const ALLOWED: Allowed = Allowed { runs: 2, shards: 9 };
 const LEASE: u64 = 1_000;
 
-pub(crate) fn shard(name: &str) -> ShardId {
+fn shard(name: &str) -> ShardId {
     ShardId::parse("shard", name).expect("a valid name")
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn worker(name: &str) -> WorkerId {
     WorkerId::parse("worker", name).expect("a valid name")
 }
 
-pub(crate) fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
+fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
     ShardSpec { shard: shard(name), range: Range::new(start.as_bytes(), end.as_bytes()), metadata: name.into() }
 }
 
@@ -54,7 +54,7 @@ fn residual(at: &str) -> Op {
     Op::SplitResidual { lease: lease("a", "w1", 1), at: at.as_bytes().into() }
 }
 
-pub(crate) fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
+fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
     Op::RegisterShards { shards, start }
 }
 
