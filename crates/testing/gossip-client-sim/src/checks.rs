@@ -4,7 +4,7 @@
 use gossip_check::invariants::Invariant::{S1, S2, S3, S4, S5, S7};
 use gossip_check::judge::{Options, Validity, judge};
 use gossip_client::{LEASE_LOST, Lost};
-use gossip_core::coordination::Op;
+use gossip_core::coordination::{Answer, Op};
 
 use crate::environment::Millis;
 use crate::faults::Outages;
@@ -28,6 +28,7 @@ fn ensure(holds: bool, what: impl FnOnce() -> String) -> Checked {
 
 pub(crate) fn check(record: &Record, log: &Log, outages: &[Outages]) -> Checked {
     check_history(record, log)?;
+    check_reliance(record, log)?;
     let about = |what: &dyn std::fmt::Debug, why: String| format!("{why}: {what:?}");
     let Record { calls, holds, watches } = record;
     calls.iter().try_for_each(|it| check_call(it, log, &outages[it.worker]).map_err(|why| about(it, why)))?;
@@ -49,6 +50,44 @@ fn check_history(record: &Record, log: &Log) -> Checked {
     // The log explains every unanswered call, so the checker has no reason to be undecided.
     let replay = verdict.linearizability.filter(|found| found.checker == "replay" && found.validity == Validity::True);
     ensure(replay.is_some(), || "history: the checker could not replay it".into())
+}
+
+/// The checker needs two workers that rely on a shard at once. The log already shows when one relies on it for too long.
+fn check_reliance(record: &Record, log: &Log) -> Checked {
+    for call in &record.calls {
+        let Some(end) = &call.end else { continue };
+        let entry = end.place.and_then(|place| log.entries.get(&place.effect_index));
+        if let Some((until, expiry)) = end.believed_until.zip(entry.and_then(expiry)) {
+            ensure(until <= expiry, || format!("S1: the lease may expire at {expiry} ms: {call:?}"))?;
+        }
+    }
+    for hold in &record.holds {
+        let entries = || log.entries.values().filter(|entry| entry.took_effect && is_under(hold, entry));
+        let expiry = entries().filter(|entry| entry.at <= hold.to).filter_map(expiry).max().unwrap_or(0);
+        let release = entries().find(|entry| matches!(entry.command.op, Op::Release { .. })).map(|entry| entry.at);
+        let end = release.map_or(expiry, |release| release.min(expiry));
+        ensure(hold.to <= end, || format!("S1: the shard may be free from {end} ms: {hold:?}"))?;
+    }
+    Ok(())
+}
+
+/// When the lease from this grant or renewal expires, unless it is renewed or the leader changes.
+fn expiry(entry: &Entry) -> Option<Millis> {
+    match entry.command.op {
+        Op::Acquire { lease_ms, .. } | Op::Claim { lease_ms, .. } | Op::Renew { lease_ms, .. } => {
+            Some(entry.at + lease_ms)
+        }
+        _ => None,
+    }
+}
+
+/// Whether the entry granted the guard's lease, or is a write under it.
+fn is_under(hold: &Hold, entry: &Entry) -> bool {
+    let lease = match &entry.outcome {
+        Ok(Answer::Granted(grant)) => Some((&grant.shard, grant.fence)),
+        _ => entry.command.op.lease().map(|lease| (&lease.shard, lease.fence)),
+    };
+    lease.is_some_and(|(shard, fence)| shard.as_str() == hold.lease.shard && fence.0 == hold.lease.fence)
 }
 
 fn check_call(call: &Call, log: &Log, outages: &Outages) -> Checked {
@@ -73,14 +112,7 @@ fn check_call(call: &Call, log: &Log, outages: &Outages) -> Checked {
 }
 
 fn check_hold(hold: &Hold, log: &Log, outages: &Outages) -> Checked {
-    let is_own = |entry: &&Entry| {
-        entry
-            .command
-            .op
-            .lease()
-            .is_some_and(|of| of.shard.as_str() == hold.lease.shard && of.fence.0 == hold.lease.fence)
-    };
-    let writes = || log.entries.values().filter(is_own);
+    let writes = || log.entries.values().filter(|entry| is_under(hold, entry));
     let renewals = || writes().filter(|entry| matches!(entry.command.op, Op::Renew { .. }));
     if let Some(rejected) = renewals().find(|entry| entry.outcome.is_err()) {
         let served = outages.longest_service(rejected.at, hold.to);
