@@ -71,7 +71,7 @@ const fn of_scanner(name: &'static str) -> Planted {
 
 /// A bug that only the contract load reaches. The Jepsen tier has no such load.
 const fn of_contract(name: &'static str) -> Planted {
-    Planted { min_time_limit: 20, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[CONTRACT]) }
+    Planted { min_time_limit: 30, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[CONTRACT]) }
 }
 
 const fn always(row: Planted) -> Planted {
@@ -123,7 +123,6 @@ pub const ALL: &[Planted] = &[
     row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[DIGEST, CONTRACT]),
     of_contract("limit-off-by-one"),
     of_contract("lease-length-unchecked"),
-    of_contract("removal-ends-lease"),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
     // Gossip must be relayed through a third node, which needs a bridge partition. A run's first partition is

@@ -112,8 +112,10 @@ impl Tenant {
         match (rng.below(100), leased(rng, run), parked) {
             (0..=3, ..) => end(rng),
             (4..=11, ..) => self.limit(rng, Some(run)),
-            (12..=35, _, Some(shard)) => unpark(rng, shard.clone()),
-            (36.., Some(shard), _) => write(rng, shard, run.kind),
+            (12..=19, _, Some(shard)) => grant(rng, Some(shard.clone())),
+            (20..=35, _, Some(shard)) => unpark(rng, shard.clone()),
+            // Only a grant tests a lease limit.
+            (draw @ 36.., Some(shard), _) if draw >= 60 || run.limit.is_none() => write(rng, shard, run.kind),
             _ => {
                 let shard = any(rng, with(Status::Active));
                 grant(rng, shard.cloned())
