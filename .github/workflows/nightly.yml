@@ -53,6 +53,19 @@ jobs:
       - run: tools/ci-install cargo-deny
       - run: tools/lint advisories
 
+  client-and-state-machine:
+    needs: seed
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      SEED: ${{ needs.seed.outputs.seed }}
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: make sim-client ARGS="--seed $SEED --seconds 1200"
+      - if: ${{ !cancelled() }}
+        run: cargo run --release --locked --bin gossip-sim -- machine --seed "$SEED" --seconds 300 --operations 300
+
   # A sign-off does not include these tiers.
   extra:
     needs: seed
