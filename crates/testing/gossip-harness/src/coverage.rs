@@ -71,12 +71,14 @@ pub fn table(counts: &Counts) -> String {
     text
 }
 
+/// An entry, and for an RPC the time of its response.
+type Occurrence = (&'static str, Option<i64>);
+
 /// Collects the counts of one run. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Coverage {
     recorder: Recorder,
-    /// Each entry, and for an RPC the time of its response.
-    seen: Arc<Mutex<Vec<(&'static str, Option<i64>)>>>,
+    seen: Arc<Mutex<Vec<Occurrence>>>,
 }
 
 impl Coverage {
