@@ -1,6 +1,7 @@
 //! Jobs with bad items and broken machines.
 
-use gossip_client::{Client, Finish, LeaseGuard, LeaseOptions, Options};
+use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Options};
+use gossip_common::job::ShardState;
 use serde_json::{Value, json};
 
 use super::fixture::{Fixture, expect_exit, runs, sorted_numbers, until};
@@ -88,7 +89,8 @@ async fn a_worker_that_holds_its_leases_only_briefly_counts_as_active() {
     until("all other items have failed", || fixture.file("failed").lines().count() == 11);
     let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
     while let Some(guard) = LeaseGuard::next(&client, "r", "quick", LeaseOptions::default()).await.unwrap() {
-        guard.finish(Finish::Complete).await.unwrap();
+        let token = ShardState { completed: true, ..ShardState::default() }.encode();
+        guard.complete(client.op_id(), Some(Cursor { key: guard.range().start.clone(), token })).await.unwrap();
         tokio::time::sleep(std::time::Duration::from_millis(400)).await;
         assert_eq!(failed(&fixture, &["item"]), json!([]));
     }

@@ -171,7 +171,7 @@ fn failures_are_grouped_and_a_long_item_does_not_widen_the_table() {
     let fixture = Fixture::empty();
     let long = format!("bad/{}", "x".repeat(300));
     fixture.write("list", format!("good\nbad/1\nbad/2\n{long}\nodd\nfine\n"));
-    fixture.node.json("run create r --lines list");
+    expect_exit(0, fixture.command("run create r --lines list").output());
     let script = r#"case $1 in bad*) echo "cannot read ${1#*/}" >&2; exit 1;; odd) exit 2;; esac"#;
     expect_exit(5, fixture.worker("--tries 1 --worker me", script).output());
     let causes = json!([

@@ -49,7 +49,7 @@ fn a_dry_run_prints_what_is_left_and_changes_nothing() {
     assert_eq!(std::fs::read_dir(fixture.folder.path()).unwrap().count(), 0);
 
     let fence = fixture.node.json("claim r --worker w")["fence"].take();
-    fixture.node.json(&format!("checkpoint r s0 --worker w --fence {fence} --key 3"));
+    fixture.node.json(&format!(r#"checkpoint r s0 --worker w --fence {fence} --key 3 --token {{"crashes":0}}"#));
     fixture.node.json(&format!("release r s0 --worker w --fence {fence}"));
     assert_eq!(expect_exit(0, fixture.command("work r --dry-run -- echo").output()).0, "echo 2024-03-01\n");
     expect_exit(0, fixture.command("work r -- true").output());
