@@ -24,7 +24,7 @@ from typing import NamedTuple, NoReturn
 
 from . import _program
 from ._errors import Error
-from ._serve import Handler, describe_exception, flush, serve
+from ._serve import Handler, describe_exception, flush, open_writers, refuse_compressed_writers, serve
 
 _POLL_MS = 50
 _PROXY_EXIT_MS = 5_000
@@ -63,6 +63,7 @@ class Pool:
 
     def run(self, command: Sequence[str]) -> int:
         """Runs `gossipctl work` with the proxy as its command. Returns its exit code when all processes have exited."""
+        refuse_compressed_writers()
         self._inbox, self._outbox = socket.socketpair(type=socket.SOCK_DGRAM)
         lifeline, self._lifeline_writer = os.pipe()
         inherited = [_inheritable_copy(self._outbox.fileno()), _inheritable_copy(lifeline)]
@@ -72,7 +73,7 @@ class Pool:
             stack.enter_context(self._inbox)
             stack.enter_context(self._outbox)
             proxy = [sys.executable, "-I", "-S", os.path.join(os.path.dirname(__file__), "_proxy.py")]
-            line = [*command, "--", *proxy, str(inherited[0])]
+            line = [*command, "--", *proxy, str(inherited[0]), self._handler.describe()]
             try:
                 work = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, pass_fds=inherited)
             except OSError as error:
@@ -120,7 +121,7 @@ class Pool:
         pipes = _Pipes(*descriptors)
         try:
             # Otherwise each fork would write the buffered data again.
-            flush(self._handler.files())
+            flush(open_writers())
             pid = os.fork()
         except BaseException:
             os.close(pipes.exit_code)

@@ -1,6 +1,7 @@
 """The command that `gossipctl` starts for each slot. It stands in for a worker process; see `_processes`.
 
-Usage: python -I -S _proxy.py SOCKET. It imports only built-in modules, because its start time adds to every job.
+Usage: python -I -S _proxy.py SOCKET FUNCTION. The last argument only identifies the command.
+It imports only built-in modules, because its start time adds to every job.
 """
 
 import _signal  # type: ignore[import-not-found]

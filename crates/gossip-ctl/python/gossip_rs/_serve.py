@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import io
 import json
 import sys
+import zlib
 from collections.abc import Callable, Iterable, Mapping
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, BinaryIO, NamedTuple
@@ -24,6 +26,8 @@ class Task(NamedTuple):
 
 _task: Task | None = None
 
+_FILE_TYPES = frozenset([io.BufferedWriter, io.BufferedRandom, io.TextIOWrapper, io.BufferedIOBase])
+
 
 def current_task() -> Task:
     """Returns the task of the running worker function."""
@@ -39,10 +43,16 @@ class Handler(NamedTuple):
     is_batch: bool
     stores_results: bool
 
-    def files(self, state: tuple[Any, ...] = ()) -> list[io.IOBase]:
-        """The files that the function probably writes to: global variables, and the value from `setup`."""
-        values = [*getattr(self.function, "__globals__", {}).values(), *state]
-        return [value for value in values if issubclass(type(value), io.IOBase)]
+    def describe(self) -> str:
+        """The function's name and a checksum of its source, so that `gossipctl` warns when it changes."""
+        import inspect
+
+        try:
+            source = inspect.getsource(self.function)
+        except (OSError, TypeError):
+            source = ""
+        name = getattr(self.function, "__name__", type(self.function).__name__)
+        return f"{name}-{zlib.crc32(source.encode(errors='replace')):08x}"
 
     def call(self, state: tuple[Any, ...], request: dict[str, Any]) -> str | None:
         """Runs the function, and returns the output to store."""
@@ -56,8 +66,10 @@ class Handler(NamedTuple):
             returned = asyncio.run(returned)
         if isinstance(returned, AsyncGeneratorType):
             raise TypeError("a worker function cannot be an asynchronous generator")
-        if isinstance(returned, (GeneratorType, map, filter)):
+        if isinstance(returned, (GeneratorType, map, filter, zip, enumerate)):
             returned = list(returned)
+        if "concurrent.futures" in sys.modules:
+            returned = _await_futures(returned)
         if not self.stores_results:
             return None
         if not self.is_batch:
@@ -70,6 +82,36 @@ class Handler(NamedTuple):
         return _values.to_lines(results)
 
 
+def _await_futures(returned: Any) -> Any:
+    from concurrent.futures import Future
+
+    def result(value: Any) -> Any:
+        return value.result() if isinstance(value, Future) else value
+
+    return [result(value) for value in returned] if type(returned) in (list, tuple) else result(returned)
+
+
+def open_writers() -> list[io.IOBase]:
+    """Every open file that may hold unwritten data. A worker process ends without closing them."""
+
+    def is_writer(file: io.IOBase) -> bool:
+        try:
+            return not file.closed and file.writable()
+        except (ValueError, AttributeError):
+            return False
+
+    # An `isinstance` check would call the hooks of proxy objects.
+    files = [value for value in gc.get_objects() if _FILE_TYPES.intersection(type(value).__mro__)]
+    return [file for file in files if is_writer(file)]
+
+
+def refuse_compressed_writers() -> None:
+    """A compressor's state does not survive a fork, so such a file would be damaged."""
+    for file in open_writers():
+        if type(file).__module__.split(".")[0] in ("gzip", "bz2", "lzma", "compression"):
+            raise Error("a compressed file is open for writing. Close it before run(), or open one in `setup`")
+
+
 def describe_exception() -> str:
     """The traceback of the exception that is being handled, as valid Unicode."""
     import traceback
@@ -80,7 +122,7 @@ def describe_exception() -> str:
 def serve(handler: Handler, state: tuple[Any, ...], requests: BinaryIO, answers: BinaryIO) -> None:
     """Returns at the end of the requests. `state` has the value from `setup`, if there is one."""
     global _task
-    files = handler.files(state)
+    files = open_writers()
     for line in requests:
         request = json.loads(line)
         _task = Task(request["fence"], request["shard"])

@@ -1,11 +1,15 @@
 """What a worker function gets, and when its items count as done."""
 
+import csv
 import ctypes
+import gzip
 import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -142,3 +146,36 @@ def test_a_held_gil_does_not_lose_the_lease() -> None:
 
     hold.run()
     assert lines("tries") == ["a"]
+
+
+def test_writes_to_any_open_file_are_flushed() -> None:
+    with open("rows", "w", newline="") as file:
+        writer = csv.writer(file)
+        gossip_rs.Job.create("rows", items=range(3)).worker()(lambda item: writer.writerow([item])).run()
+    assert sorted(lines("rows")) == ["0", "1", "2"]
+
+
+def test_an_open_compressed_file_is_refused() -> None:
+    worker = gossip_rs.Job.create("packed", items=range(3)).worker()(print)
+    with gzip.open("rows.gz", "wt"), pytest.raises(gossip_rs.Error, match="compressed file"):
+        worker.run()
+
+
+def test_a_returned_future_is_awaited() -> None:
+    def slow(item: int) -> None:
+        time.sleep(0.1)
+        append("finished", item)
+
+    @gossip_rs.Job.create("futures", items=range(3)).worker(setup=ThreadPoolExecutor)
+    def submit(pool: ThreadPoolExecutor, item: int) -> "Future[None]":
+        return pool.submit(slow, item)
+
+    submit.run()
+    assert sorted(lines("finished")) == ["0", "1", "2"]
+
+
+def test_another_function_gets_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
+    job = gossip_rs.Job.create("changed", items=range(3))
+    for function, is_changed in ((abs, False), (abs, False), (str, True)):
+        job.worker()(function).run()
+        assert ("different command" in capfd.readouterr().err) == is_changed

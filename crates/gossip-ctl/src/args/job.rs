@@ -107,7 +107,7 @@ pub struct Preview {
 #[derive(Args, Debug)]
 pub struct Wait {
     pub run: String,
-    /// Exit with 7 if the run has not ended after this long [default: no limit]
+    /// Exit with 9 if the run has not ended after this long [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     pub deadline: Option<Duration>,
 }

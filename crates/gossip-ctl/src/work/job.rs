@@ -45,7 +45,7 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
         let outcome = process_shards(&cx, &mut runner).await;
         // A persistent command may be slow to exit, and the other slots must not continue meanwhile.
         worker.shutdown.drain();
-        runner.close(&cx).await.map_err(super::supervisor::failed).and(outcome)
+        outcome.and(runner.close(&cx).await)
     };
     let outcome = tokio::select! {
         outcome = worker.in_parallel(slot) => outcome,

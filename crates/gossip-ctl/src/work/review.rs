@@ -34,7 +34,10 @@ pub(super) async fn review(client: &Client, load: &RunLoad, args: &Work) -> Resu
     } else {
         Ok(Vec::new())
     };
-    Ok(found.map_err(|error| Failure::Usage(printable(&error)))?.into_iter().map(warning).collect())
+    let operator = command.iter().find(|word| ["|", ">", ">>", "&&"].iter().any(|operator| word == operator));
+    let operator =
+        operator.map(|word| format!("{} is passed on as an argument, because no shell is involved", word.display()));
+    Ok(found.map_err(|error| Failure::Usage(printable(&error)))?.into_iter().chain(operator).map(warning).collect())
 }
 
 pub(super) fn warning(text: String) -> Report {

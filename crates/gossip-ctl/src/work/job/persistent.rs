@@ -50,7 +50,9 @@ pub(super) struct Answer {
 }
 
 pub(super) fn validate(command: &[OsString], batch: u64) -> Result<(), String> {
-    if let Some(word) = command.iter().find(|word| ["{}", "{from}", "{to}", "{%}"].iter().any(|other| word == other)) {
+    // Braces inside a longer argument may be code, such as an empty object.
+    let has_placeholder = |word: &str| ["{}", "{from}", "{to}"].contains(&word) || word.contains("{%}");
+    if let Some(word) = command.iter().find(|word| has_placeholder(&word.to_string_lossy())) {
         return Err(format!(
             "with --persistent, {} is not replaced. The command reads its items from stdin, and its slot from GOSSIP_SLOT",
             word.display()

@@ -18,6 +18,7 @@ use super::context::Context;
 use super::output::{Collector, Stream};
 use super::persistent::{self, Answer};
 use super::supervisor::{PERSISTENT, SUPERVISE};
+use crate::failure::Failure;
 use crate::work::control::{Control, Interruption};
 use crate::work::messages::{Deadline, Event, Exit, Invocation, Request};
 use crate::work::supervisor::{Supervisor, adopt_daemons};
@@ -102,9 +103,11 @@ impl Runner {
         }
     }
 
-    /// Ends the supervisor. A persistent command gets `--grace` to exit at the end of its input.
-    pub(super) async fn close(&mut self, cx: &Context<'_>) -> io::Result<()> {
+    /// Ends the supervisor. A persistent command gets `--grace` to exit at the end of its input. If it fails then, its last
+    /// work may be lost.
+    pub(super) async fn close(&mut self, cx: &Context<'_>) -> Result<(), Failure> {
         let worker = cx.worker;
+        let mut problem = None;
         if let Some(session) = self.session.as_mut().filter(|_| worker.args.persistent) {
             let until = worker.client.now().after(worker.args.grace.saturating_add(CLOSE_NOTICE)).as_nanos();
             let request = Request::Close(Deadline { until, notice: CLOSE_NOTICE });
@@ -112,17 +115,19 @@ impl Runner {
             let mut stderr = cx.output.collector(Stream::Stderr);
             let event = session.exchange(worker, &request, None, &name, None, &mut stderr).await;
             let _ = stderr.finish().await;
-            match event {
+            problem = match event {
                 Ok(Some(Event::Ended { exit: Exit { expired: true, .. }, .. })) => {
-                    worker.notice(&name(), "the command did not exit at the end of its input, and was stopped");
+                    Some("did not exit at the end of its input, and was stopped".to_owned())
                 }
                 Ok(Some(Event::Ended { exit: Exit { cause, .. }, .. })) if cause != Cause::ExitCode(0) => {
-                    worker.notice(&name(), &format!("the command failed after its last answer: {cause}"));
+                    Some(format!("failed after its last answer: {cause}"))
                 }
-                _ => {}
-            }
+                _ => None,
+            };
         }
-        self.end_session().await
+        self.end_session().await.map_err(crate::work::supervisor::failed)?;
+        let explain = |problem| format!("slot {}: the command {problem}. Its answered items count as done", self.slot);
+        problem.map_or(Ok(()), |problem| Err(Failure::Incomplete(explain(problem))))
     }
 
     async fn end_session(&mut self) -> io::Result<()> {

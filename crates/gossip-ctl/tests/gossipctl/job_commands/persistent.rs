@@ -99,3 +99,10 @@ fn a_busy_command_outlives_neither_its_lease_nor_its_worker() {
         until("all have exited", || !pids.iter().any(|pid| runs(*pid)));
     }
 }
+
+#[test]
+fn a_command_that_fails_after_its_last_answer_fails_the_worker() {
+    let fixture = Fixture::with_job("--ids 0..1");
+    let (_, err) = expect_exit(5, server(&fixture, "", r#"trap 'exit 3' EXIT; answer '"ok":true'"#).output());
+    assert!(err.contains("failed after its last answer: exit code 3"), "{err}");
+}
