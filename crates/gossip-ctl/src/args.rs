@@ -231,7 +231,7 @@ pub enum RunCommand {
     Create(Create),
     /// Add items to a pool, all or none
     Add(PoolItems),
-    /// Remove items and their cursors from a pool, all or none. Their commands are stopped
+    /// Remove items from a pool, all or none. Their commands are stopped, and then their cursors are deleted
     Remove(PoolItems),
     /// List the tenant's runs
     List,

@@ -89,7 +89,7 @@ pub(super) async fn supervise(
                     on_checkpoint(key);
                 }
                 Some(Event::Unreadable(line)) => warn(&format!(
-                    "file descriptor 3: expected `checkpoint KEY`, got {line:?}"
+                    "file descriptor 3: expected `checkpoint KEY`, got {line:?}. Nothing was saved; a line must be below 16 KiB"
                 )),
                 Some(Event::NotStarted { message, .. }) => break Ended::NotStarted(message),
                 Some(Event::Notice(text)) => worker.notice(&guard.lease().shard, &text),

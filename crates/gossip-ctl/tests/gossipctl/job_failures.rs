@@ -89,8 +89,9 @@ async fn a_worker_that_holds_its_leases_only_briefly_counts_as_active() {
     until("all other items have failed", || fixture.file("failed").lines().count() == 11);
     let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
     while let Some(guard) = LeaseGuard::next(&client, "r", "quick", LeaseOptions::default()).await.unwrap() {
+        let key = guard.grant().cursor.as_ref().map_or(&guard.range().start, |cursor| &cursor.key).clone();
         let token = ShardState { completed: true, ..ShardState::default() }.encode();
-        guard.complete(client.op_id(), Some(Cursor { key: guard.range().start.clone(), token })).await.unwrap();
+        guard.complete(client.op_id(), Some(Cursor { key, token })).await.unwrap();
         tokio::time::sleep(std::time::Duration::from_millis(400)).await;
         assert_eq!(failed(&fixture, &["item"]), json!([]));
     }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{ItemFailure, item_numbers};
+use super::{Cause, ItemFailure, item_numbers};
 use crate::format::shortened;
 
 /// Beyond this many groups, failures with a new message are grouped without it.
@@ -39,7 +39,9 @@ impl Causes {
     pub fn add(&mut self, items: &Range<u64>, failure: Option<&ItemFailure>, reason: &str) {
         let (cause, message) = match failure {
             Some(ItemFailure { item, cause, stderr, .. }) => {
-                (without(item, &cause.to_string()), stderr.last().map(|line| without(item, line)).unwrap_or_default())
+                // An exit code stays, even if the item has the same number.
+                let cause = if let Cause::NotStarted(text) = cause { without(item, text) } else { cause.to_string() };
+                (cause, stderr.last().map(|line| without(item, line)).unwrap_or_default())
             }
             None => ("parked".into(), shortened(reason, MAX_TEXT_BYTES)),
         };
