@@ -57,6 +57,6 @@ python_tools() {
 }
 
 # mypy must find pytest's types, so they share a venv.
-install_python_tools() { python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0; }
+install_python_tools() { { have ruff && have mypy && have pytest; } || python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0; }
 install_actionlint() { conda_tool actionlint 1.7.12; }
 install_cargo_deny() { conda_tool cargo-deny 0.19.0; }

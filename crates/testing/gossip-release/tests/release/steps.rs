@@ -18,7 +18,7 @@ fn with_real_script() -> Checkout {
     for name in ["shellcheck", "actionlint", "cargo-deny", "clj-kondo", "cargo-semver-checks", "sqlite3", "rustup"] {
         checkout.script(&format!("path/{name}"), "true");
     }
-    for name in ["path/ruff", "path/mypy", "tools/format-clojure", "tools/readme"] {
+    for name in ["path/ruff", "path/mypy", "path/pytest", "tools/format-clojure", "tools/readme"] {
         checkout.script(name, "true");
     }
     checkout.script("target/debug/gossip-verify", "true");
