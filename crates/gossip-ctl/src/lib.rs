@@ -10,6 +10,8 @@ mod check;
 mod create;
 mod digest;
 mod failure;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod job;
 mod locks;
 mod members;

@@ -4,6 +4,8 @@
 mod cache;
 mod changes;
 mod discover;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod objects;
 mod pack;
 mod refs;

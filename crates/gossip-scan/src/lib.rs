@@ -12,6 +12,8 @@ pub mod confidence;
 mod decode;
 mod edits;
 pub mod engine;
+#[cfg(fuzzing)]
+pub mod fuzz;
 pub mod git;
 mod image;
 pub mod item;

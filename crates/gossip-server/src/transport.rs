@@ -6,6 +6,8 @@
 mod addresses;
 mod alive;
 mod codec;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod inbound;
 mod link;
 mod liveness;
