@@ -7,7 +7,7 @@ BIN   := target/release
 BUILD  = $(CARGO) build --release --locked --workspace --bins
 
 .DEFAULT_GOAL := help
-.PHONY: help build verify test sim sim-client maelstrom jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
+.PHONY: help build verify test sim sim-client maelstrom fuzz jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
 
 help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -37,6 +37,9 @@ sim-client: ## Simulator: the real client under faults, for a minute
 
 maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs maelstrom on PATH or in MAELSTROM
 	CARGO="$(CARGO)" tools/maelstrom $(ARGS)
+
+fuzz: ## Fuzz each parser for five minutes (ARGS= names of targets); needs a C++ compiler
+	CARGO="$(CARGO)" tools/fuzz $(ARGS)
 
 jepsen: ## Build, start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
 	@docker/doctor --engine

@@ -79,6 +79,7 @@ jobs:
         include:
           - { name: cargo-mutants, minutes: 360, install: cargo-mutants }
           - { name: soak, minutes: 120 }
+          - { name: fuzz, minutes: 120 }
     env:
       NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
       NIGHTLY_OUT: target/nightly/${{ matrix.name }}

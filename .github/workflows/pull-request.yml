@@ -59,7 +59,8 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: |
           for manifest in crates/gossip-*/Cargo.toml crates/testing/*/Cargo.toml; do
-            cargo test --locked --manifest-path "$manifest"
+            # The fuzz targets have no tests, and only tools/fuzz can build them.
+            [[ $manifest == */gossip-fuzz/* ]] || cargo test --locked --manifest-path "$manifest"
           done
 
   minimum-rust:

@@ -25,10 +25,11 @@ pub(crate) enum Tier {
     JepsenMutants,
     CargoMutants,
     Soak,
+    Fuzz,
 }
 
 impl Tier {
-    pub(crate) const ALL: [Tier; 10] = [
+    pub(crate) const ALL: [Tier; 11] = [
         Tier::Test,
         Tier::Compatibility,
         Tier::Simulation,
@@ -39,11 +40,12 @@ impl Tier {
         Tier::JepsenMutants,
         Tier::CargoMutants,
         Tier::Soak,
+        Tier::Fuzz,
     ];
 
-    /// The tiers that a sign-off requires. The other two are used only in the nightly run.
+    /// The tiers that a sign-off requires. The others are used only in the nightly run.
     pub(crate) fn of_signoff() -> impl Iterator<Item = Tier> {
-        Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak))
+        Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak | Tier::Fuzz))
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -58,6 +60,7 @@ impl Tier {
             Tier::JepsenMutants => "jepsen-mutants",
             Tier::CargoMutants => "cargo-mutants",
             Tier::Soak => "soak",
+            Tier::Fuzz => "fuzz",
         }
     }
 

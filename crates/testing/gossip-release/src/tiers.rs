@@ -4,6 +4,7 @@
 mod cargo_mutants;
 mod checks;
 mod cluster;
+mod fuzz;
 mod maelstrom;
 mod mutants;
 mod record;
@@ -26,6 +27,7 @@ pub(crate) fn run(tier: Tier, record: &mut Record<'_>) -> Result<()> {
         Tier::Mutants => mutants::local(record),
         Tier::CargoMutants => cargo_mutants::run(record),
         Tier::Soak => soak::run(record),
+        Tier::Fuzz => fuzz::run(record),
         Tier::Maelstrom => maelstrom::run(record),
         Tier::Jepsen => in_containers(tier, record, cluster::jepsen),
         Tier::JepsenMutants => in_containers(tier, record, mutants::jepsen),

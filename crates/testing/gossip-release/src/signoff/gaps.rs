@@ -52,7 +52,7 @@ fn missing(tier: Tier, rows: &[&Row]) -> Vec<(&'static str, Vec<String>)> {
     };
     let bug_name = |bug: &Planted| bug.name.to_owned();
     match tier {
-        Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak => Vec::new(),
+        Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak | Tier::Fuzz => Vec::new(),
         Tier::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
         Tier::Simulation => vec![("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into()))],
         Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(bug_name).collect()))],

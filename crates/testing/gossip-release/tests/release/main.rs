@@ -5,6 +5,7 @@
 
 mod cargo_mutants;
 mod checkout;
+mod fuzz;
 mod jepsen;
 mod jepsen_stub;
 mod local;
