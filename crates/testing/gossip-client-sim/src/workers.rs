@@ -62,7 +62,7 @@ fn next_cursor(grant: &Grant) -> Cursor {
 }
 
 /// How long to await a call before cancelling it. Usually the call ends first.
-fn patience() -> std::time::Duration {
+fn call_timeout() -> std::time::Duration {
     duration(if chance(10) { within(1, 1_500) } else { 10 * END })
 }
 
@@ -139,7 +139,7 @@ impl Worker {
                 let _ = timeout(duration(2 * length), guard.lost()).await;
                 now()
             };
-            (_, to) = futures::join!(timeout(patience(), guard.give_back()), other_task);
+            (_, to) = futures::join!(timeout(call_timeout(), guard.give_back()), other_task);
         }
         let (run, lease) = (run.to_owned(), guard.lease().clone());
         record.borrow_mut().holds.push(Hold { worker: *worker, run, lease, length, from, to, end });
@@ -160,17 +160,18 @@ impl Worker {
             let send = async |op| client.acquire(op, run, &shard, &name, length, duration(wait)).await;
             caller.call(run, (Mutation::Acquire { shard: shard[..].into(), worker, lease_ms }, wait), send).await
         };
-        let Ok(Ok(grant)) = timeout(patience(), take).await else { return };
+        let Ok(Ok(grant)) = timeout(call_timeout(), take).await else { return };
         let lease = &grant.lease;
         let one_write = async || {
             sleep(within(0, 60)).await;
             if chance(40) {
                 let send = async |op| client.renew(op, run, lease, length).await;
-                let _ = timeout(patience(), caller.call(run, write(lease, Write::Renew { lease_ms }), send)).await;
+                let _ = timeout(call_timeout(), caller.call(run, write(lease, Write::Renew { lease_ms }), send)).await;
             } else {
                 let to = next_cursor(&grant);
                 let send = async |op| client.checkpoint(op, run, lease, to.clone()).await;
-                let _ = timeout(patience(), caller.call(run, write(lease, Write::Checkpoint(cursor(&to))), send)).await;
+                let _ =
+                    timeout(call_timeout(), caller.call(run, write(lease, Write::Checkpoint(cursor(&to))), send)).await;
             }
         };
         for _ in 0..within(0, 4) {

@@ -206,7 +206,10 @@ impl Model {
     /// # Errors
     /// The first difference.
     pub fn compare_all(&self, state: &State) -> Checked {
-        self.service.runs().try_for_each(|([tenant, run], of)| compare(tenant, run, of, state))?;
+        // The model's order varies between processes, and a replay must report the same difference.
+        let mut runs: Vec<_> = self.service.runs().collect();
+        runs.sort_unstable_by_key(|(names, _)| *names);
+        runs.into_iter().try_for_each(|([tenant, run], of)| compare(tenant, run, of, state))?;
         compare_totals(&self.service, state)?;
         compare_quotas(&self.service, state)
     }
