@@ -221,6 +221,13 @@ impl Process {
     }
 }
 
+impl Drop for Process {
+    /// Dropping the child kills it. The watchdog must not keep its id, which may be reused.
+    fn drop(&mut self) {
+        self.forget(self.child.as_ref().and_then(Child::id));
+    }
+}
+
 /// The state letter in `/proc/PID/stat`. It follows the parenthesized name, which may itself contain parentheses.
 fn state_of(pid: u32) -> io::Result<char> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
