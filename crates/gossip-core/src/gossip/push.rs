@@ -10,7 +10,7 @@ use crate::gossip::facts::{Delta, Version};
 use crate::gossip::membership::NodeId;
 use crate::time::Time;
 
-/// What this node has pushed, and when it pushes next.
+/// The versions that this node has pushed, and the time of its next push.
 #[derive(Debug)]
 pub(super) struct Pushes {
     /// This node's version at the last push.

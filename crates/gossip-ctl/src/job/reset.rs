@@ -22,7 +22,7 @@ use crate::show::{self, Report};
 /// A repeated reset waits this long at most for the lease of an interrupted one.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// What a reset keeps besides the items. It is the metadata of the copy.
+/// The settings that a reset keeps. They are the metadata of the copy.
 #[derive(Debug, Serialize, Deserialize)]
 struct Settings {
     reset_of: String,

@@ -48,7 +48,7 @@ pub(super) fn supervise(work: impl AsyncFnOnce(Monitor) -> io::Result<()>) -> io
     })
 }
 
-/// What a command does for `gossipctl`. It decides what happens to the processes that the command leaves behind.
+/// The role of a command. It decides what happens to the processes that the command leaves behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum Role {
     /// Exit code 0 marks work as done. So the descendants are then awaited, except for daemons, which keep running.

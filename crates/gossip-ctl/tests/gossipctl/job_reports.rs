@@ -1,4 +1,4 @@
-//! What `gossipctl` reports about a job: its fences, its command, its running and failed items, and items that did not run.
+//! Tests of the reports about a job: its fences, its command, its running and failed items, and items that did not run.
 
 use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Options, Reason};
 use gossip_common::job::Usage;

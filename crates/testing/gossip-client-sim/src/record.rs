@@ -1,4 +1,4 @@
-//! What the workers did and saw, through the client's public API.
+//! The workers' calls and observations, made through the client's public API.
 
 use gossip_check::service::{Answer, Request};
 use gossip_client::{Error, LeaseRef, LogPlace, Lost};

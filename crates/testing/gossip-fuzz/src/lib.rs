@@ -1,4 +1,4 @@
-//! What the fuzz targets in `src/bin` share.
+//! Shared code of the fuzz targets in `src/bin`.
 //!
 //! A target has two functions. `run` passes an input to a parser, and returns whether the parser accepted it. `seeds`
 //! generates valid inputs to start from. A target repairs its format's checksums, so that a mutation reaches the code

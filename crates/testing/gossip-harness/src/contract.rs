@@ -40,7 +40,7 @@ const INTERVAL: Duration = Duration::from_millis(15);
 /// The load alternates between two tenants after this many calls. A fault then ends at most one, and the other shows what survived.
 const TURN: u64 = 100;
 
-/// What the load needs.
+/// The configuration of the load.
 #[derive(Debug)]
 pub struct Settings {
     /// The nodes.

@@ -1,4 +1,4 @@
-//! What `run progress` shows below a job's counts: the command, the times, the running items and the causes of failures.
+//! The details of `run progress` for a job: the command, the times, the running items and the causes of failures.
 
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -35,7 +35,7 @@ fn run(input: &[u8]) -> bool {
     knew_leader
 }
 
-/// What node 1 receives while three nodes join and publish, and node 3 then stops.
+/// The messages that node 1 receives while three nodes join and publish, and node 3 then stops.
 fn seeds() -> Vec<Vec<u8>> {
     let mut nodes = [1, 2, 3].map(node);
     let mut received = Vec::new();

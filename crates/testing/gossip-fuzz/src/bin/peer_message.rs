@@ -79,7 +79,7 @@ fn frame(frame: Frame) -> Vec<u8> {
     PeerMessage { message: Some(frame) }.encode_to_vec()
 }
 
-/// What node 1 receives while `leader` is elected and, unless that is node 1, replicates some commands.
+/// The messages that node 1 receives while `leader` is elected and, unless that is node 1, replicates some commands.
 fn record(leader: usize) -> Vec<u8> {
     let mut nodes = [1, 2, 3].map(Node::new);
     let mut commands = samples::commands().into_iter().zip(1..).filter(|_| leader != 1);
