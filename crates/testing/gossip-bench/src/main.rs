@@ -3,6 +3,7 @@
 //! The history checker is compared with Porcupine and clojure-reader, the scanner with gitleaks, and the service with ZooKeeper, etcd and
 //! PostgreSQL. Absolute figures vary between runs, so compare the ratios.
 
+mod echo;
 mod etcd;
 mod failover;
 mod floor;
@@ -30,6 +31,7 @@ mod unary;
 #[cfg(feature = "peers")]
 mod zookeeper;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -37,7 +39,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 
-use crate::throughput::{Plan, System};
+use crate::throughput::{Connections, Plan, System};
 
 /// The same allocator as in `gossip-sim` and `gossip-verify`, whose code is measured in this process.
 #[global_allocator]
@@ -50,6 +52,9 @@ struct Options {
     /// Numbers of concurrent workers; each is measured separately
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     workers: Vec<usize>,
+    /// How the workers of the throughput benchmark connect; each way is measured separately
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "each,one")]
+    connections: Vec<Connections>,
     /// The duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
@@ -57,11 +62,14 @@ struct Options {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
     /// Systems to compare with, in the throughput, fail-over and outage benchmarks
-    #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_value = "tls,unary,zookeeper,etcd,postgres")]
+    #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_value = "tls,unary,echo,zookeeper,etcd,postgres")]
     systems: Vec<System>,
     /// The gossip-worker binary of the last release, to compare throughput and restart time with
     #[arg(long, value_name = "FILE")]
     last_release: Option<PathBuf>,
+    /// Another gossip-worker binary to compare throughput with; repeatable
+    #[arg(long, value_name = "FILE")]
+    server: Vec<PathBuf>,
     /// Keep the restart benchmark's data in this folder, and reuse it if it exists
     #[arg(long, value_name = "FOLDER")]
     restart_data: Option<PathBuf>,
@@ -96,6 +104,9 @@ struct Options {
     /// Internal: `size` runs this program as a child process
     #[arg(long, hide = true)]
     load_backup: bool,
+    /// Internal: `throughput` runs this program as a child process
+    #[arg(long, hide = true)]
+    serve_echo: Option<SocketAddr>,
     #[command(flatten)]
     soak: soak::Options,
 }
@@ -151,6 +162,10 @@ fn measure_all(options: &Options) -> Result<()> {
     if options.load_backup {
         return scale::load_backup();
     }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if let Some(address) = options.serve_echo {
+        return runtime.block_on(echo::serve(address));
+    }
     let wanted = |benchmark| options.only.contains(&benchmark);
     if wanted(Benchmark::Judge) {
         judge::print()?;
@@ -164,17 +179,17 @@ fn measure_all(options: &Options) -> Result<()> {
     if wanted(Benchmark::Gossip) {
         gossip_table::print(options.gossip_nodes);
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut systems = options.systems.clone();
-    systems.retain(|system| system.is_gossip() || !options.alone);
+    systems.retain(|system| system.is_ours() || !options.alone);
     if wanted(Benchmark::Service) || wanted(Benchmark::Throughput) {
         let time = Duration::try_from_secs_f64(options.seconds)?;
         runtime.block_on(throughput::print(&Plan {
             workers: options.workers.clone(),
+            connections: options.connections.clone(),
             time,
             rounds: options.rounds,
             systems: systems.clone(),
-            last_release: options.last_release.clone(),
+            servers: options.last_release.iter().chain(&options.server).cloned().collect(),
         }))?;
     }
     if wanted(Benchmark::Service) || wanted(Benchmark::Failover) {

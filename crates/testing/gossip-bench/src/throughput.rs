@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::echo::Echo;
 use crate::etcd::Etcd;
 use crate::floor;
 use crate::gossip::{Gossip, Setup};
@@ -15,7 +16,7 @@ use crate::load::{self, Figures};
 use crate::services::Service;
 use crate::unary::Unary;
 
-/// Unmeasured load before each measurement.
+/// The longest unmeasured load before a measurement. Short measurements get a quarter of their time.
 const WARM_UP: Duration = Duration::from_millis(500);
 
 /// A system to compare gossip-rs with.
@@ -25,6 +26,8 @@ pub(crate) enum System {
     Tls,
     /// gossip-rs through plain gRPC stubs
     Unary,
+    /// A bare tonic stream that echoes the same messages
+    Echo,
     /// ZooKeeper
     Zookeeper,
     /// etcd
@@ -34,25 +37,35 @@ pub(crate) enum System {
 }
 
 impl System {
-    pub(crate) fn is_gossip(self) -> bool {
-        matches!(self, System::Tls | System::Unary)
+    pub(crate) fn is_ours(self) -> bool {
+        matches!(self, System::Tls | System::Unary | System::Echo)
     }
+}
+
+/// How the workers connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Connections {
+    /// Each worker has its own connection
+    Each,
+    /// All workers share one connection, as the workers of one process do
+    One,
 }
 
 /// The benchmark's parameters.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) workers: Vec<usize>,
+    pub(crate) connections: Vec<Connections>,
     pub(crate) time: Duration,
     pub(crate) rounds: u64,
     pub(crate) systems: Vec<System>,
-    pub(crate) last_release: Option<PathBuf>,
+    /// Other builds of the server.
+    pub(crate) servers: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Load {
     workers: usize,
-    /// All workers use one connection, as the workers of one process do.
     shared: bool,
     time: Duration,
 }
@@ -78,15 +91,16 @@ impl<S: Service> Running for S {
         Box::pin(async move {
             let workers = self.workers(load.workers, load.shared, round).await?;
             let before = self.cpu_seconds();
-            let figures = load::run(workers, WARM_UP, load.time).await?;
-            let operations = figures.per_second() * (WARM_UP + load.time).as_secs_f64();
+            let warm_up = WARM_UP.min(load.time / 4);
+            let figures = load::run(workers, warm_up, load.time).await?;
+            let operations = figures.per_second() * (warm_up + load.time).as_secs_f64();
             let cpu_seconds = self.cpu_seconds().zip(before).map(|(after, before)| (after - before) / operations * 1e4);
             Ok(Measurement { figures, cpu_seconds })
         })
     }
 }
 
-type Systems = Vec<(&'static str, Box<dyn Running>)>;
+type Systems = Vec<(String, Box<dyn Running>)>;
 
 /// Prints a table for each number of workers, with a row for each system.
 pub(crate) async fn print(plan: &Plan) -> Result<()> {
@@ -100,9 +114,16 @@ pub(crate) async fn print(plan: &Plan) -> Result<()> {
         plan.rounds
     );
     let systems = start_all(plan).await?;
-    let separate = plan.workers.iter().map(|&workers| Load { workers, shared: false, time: plan.time });
-    let shared = separate.clone().filter(|load| load.workers > 1).map(|load| Load { shared: true, ..load });
-    for (number, load) in (0..).zip(separate.chain(shared)) {
+    let loads = plan.connections.iter().flat_map(|&connections| {
+        plan.workers.iter().map(move |&workers| Load {
+            workers,
+            shared: connections == Connections::One,
+            time: plan.time,
+        })
+    });
+    // For one worker, both ways to connect are the same.
+    let loads = loads.filter(|load| load.workers > 1 || !load.shared || plan.connections.len() == 1);
+    for (number, load) in (0..).zip(loads) {
         let first = 1 + number * plan.rounds;
         table(&systems, load, first..first + plan.rounds).await?;
     }
@@ -114,16 +135,16 @@ async fn start_all(plan: &Plan) -> Result<Systems> {
     let most = plan.workers.iter().copied().max().unwrap_or(1);
     let mut systems = Systems::new();
     start::<Gossip<false>>(&mut systems, most).await?;
-    if plan.last_release.is_some() {
-        let service =
-            Gossip::<false>::launch(&Setup { program: plan.last_release.clone(), ..Setup::default() }).await?;
+    for program in &plan.servers {
+        let service = Gossip::<false>::launch(&Setup { program: Some(program.clone()), ..Setup::default() }).await?;
         service.create_run(most).await?;
-        systems.push(("the last release", Box::new(service)));
+        systems.push((program.display().to_string(), Box::new(service)));
     }
     for system in &plan.systems {
         match system {
             System::Tls => start::<Gossip<true>>(&mut systems, most).await?,
             System::Unary => start::<Unary>(&mut systems, most).await?,
+            System::Echo => start::<Echo>(&mut systems, most).await?,
             System::Etcd => start::<Etcd>(&mut systems, most).await?,
             #[cfg(feature = "peers")]
             System::Zookeeper => start::<crate::zookeeper::ZooKeeper>(&mut systems, most).await?,
@@ -146,7 +167,7 @@ async fn start<S: Service + 'static>(systems: &mut Systems, workers: usize) -> R
     // The warm-up uses 64 workers even if fewer are measured, so that a JVM has compiled its hot code.
     let service = S::start(workers.max(64)).await?;
     load::run(service.workers(64, false, 0).await?, S::WARM_UP, Duration::ZERO).await?;
-    systems.push((S::NAME, Box::new(service)));
+    systems.push((S::NAME.into(), Box::new(service)));
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use gossip_client::OpId;
 use gossip_proto::v1;
+use gossip_proto::v1::pipeline_request::Call;
 use gossip_proto::v1::shard_service_client::ShardServiceClient;
 use tonic::transport::{Channel, Endpoint};
 
@@ -39,20 +40,42 @@ impl Service for Unary {
     }
 
     fn worker(channel: Channel, number: usize, round: u64) -> Worker {
-        Worker { stub: ShardServiceClient::new(channel), number, round, lease: None }
+        Worker { stub: ShardServiceClient::new(channel), calls: Calls::new(number, round) }
     }
 }
 
 pub(crate) struct Worker {
     stub: ShardServiceClient<Channel>,
-    number: usize,
-    round: u64,
-    lease: Option<v1::Lease>,
+    calls: Calls,
 }
 
 impl Cycle for Worker {
     async fn step(&mut self, step: Step) -> Result<()> {
-        let Worker { stub, number, round, lease } = self;
+        match self.calls.of(step) {
+            Call::Acquire(request) => self.calls.lease = self.stub.acquire(request).await?.into_inner().lease,
+            Call::Checkpoint(request) => drop(self.stub.checkpoint(request).await?),
+            Call::Release(request) => drop(self.stub.release(request).await?),
+            other => unreachable!("{other:?} is not part of the cycle"),
+        }
+        Ok(())
+    }
+}
+
+/// Builds the requests of one worker.
+pub(crate) struct Calls {
+    number: usize,
+    round: u64,
+    /// The lease from the last acquire.
+    pub(crate) lease: Option<v1::Lease>,
+}
+
+impl Calls {
+    pub(crate) fn new(number: usize, round: u64) -> Self {
+        Calls { number, round, lease: None }
+    }
+
+    pub(crate) fn of(&mut self, step: Step) -> Call {
+        let Calls { number, round, lease } = self;
         let tenant = "default".into();
         let run = RUN.into();
         let op_id = OpId::random().to_string();
@@ -60,18 +83,14 @@ impl Cycle for Worker {
             Step::Acquire => {
                 let shard = format!("s{number}");
                 let worker = format!("w{number}");
-                let lease_ms = LEASE.as_millis().try_into()?;
-                let request = v1::AcquireRequest { tenant, run, op_id, shard, worker, lease_ms, wait_ms: 0 };
-                *lease = stub.acquire(request).await?.into_inner().lease;
+                let lease_ms = LEASE.as_millis() as u64;
+                Call::Acquire(v1::AcquireRequest { tenant, run, op_id, shard, worker, lease_ms, wait_ms: 0 })
             }
             Step::Checkpoint(count) => {
                 let cursor = Some(v1::Cursor { key: cursor_key(*number, *round, count).into(), token: Vec::new() });
-                stub.checkpoint(v1::CheckpointRequest { tenant, run, op_id, lease: lease.clone(), cursor }).await?;
+                Call::Checkpoint(v1::CheckpointRequest { tenant, run, op_id, lease: lease.clone(), cursor })
             }
-            Step::Release => {
-                stub.release(v1::ReleaseRequest { tenant, run, op_id, lease: lease.take() }).await?;
-            }
+            Step::Release => Call::Release(v1::ReleaseRequest { tenant, run, op_id, lease: lease.take() }),
         }
-        Ok(())
     }
 }

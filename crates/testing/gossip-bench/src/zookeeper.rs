@@ -1,11 +1,12 @@
 //! The lease cycle on ZooKeeper: create an ephemeral sequential node, eight writes that check for it, delete it.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
+use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -15,8 +16,32 @@ use crate::load::{Cycle, Step};
 use crate::processes::{Server, free_addresses, on_path};
 use crate::services::{NODES, Service};
 
-/// Where Debian's package installs ZooKeeper. The jar lists the libraries that it needs.
-const JAR: &str = "/usr/share/java/zookeeper.jar";
+/// Downloads the server and its libraries into `folder`, and returns their class path. Maven caches them.
+fn download(folder: &Path) -> Result<PathBuf> {
+    fs::write(folder.join("pom.xml"), include_str!("../zookeeper.xml"))?;
+    let arguments = ["--quiet", "--batch-mode", "dependency:copy-dependencies", "-DoutputDirectory=lib"];
+    let output = Command::new("mvn").args(arguments).current_dir(folder).output()?;
+    ensure!(output.status.success(), "Maven cannot download ZooKeeper: {}", String::from_utf8_lossy(&output.stdout));
+    Ok(folder.join("lib/*"))
+}
+
+/// Turns off Nagle's algorithm on this process's connections to `endpoint`, as ZooKeeper's own client does. This client has
+/// no option for it, and a shared connection would be unfairly slow.
+fn set_nodelay(endpoint: &str) -> Result<()> {
+    let process = pidfd_open(getpid(), PidfdFlags::empty())?;
+    let mut is_found = false;
+    for entry in fs::read_dir("/proc/self/fd")? {
+        let number = entry?.file_name().to_string_lossy().parse()?;
+        // The descriptor may have been closed meanwhile.
+        let Ok(copy) = pidfd_getfd(&process, number, PidfdGetfdFlags::empty()) else { continue };
+        let socket = std::net::TcpStream::from(copy);
+        if socket.peer_addr().is_ok_and(|peer| peer.to_string() == endpoint) {
+            socket.set_nodelay(true)?;
+            is_found = true;
+        }
+    }
+    is_found.then_some(()).context("cannot find the socket of the connection to ZooKeeper")
+}
 
 pub(crate) struct ZooKeeper {
     servers: Vec<Server>,
@@ -24,20 +49,19 @@ pub(crate) struct ZooKeeper {
 }
 
 impl Service for ZooKeeper {
-    const NAME: &str = "ZooKeeper";
+    const NAME: &str = "ZooKeeper 3.9";
     /// The JVM needs time for just-in-time compilation.
     const WARM_UP: Duration = Duration::from_secs(40);
-    /// This client leaves Nagle's algorithm on, which would make a shared connection unfairly slow.
-    const SHARES: bool = false;
     type Connection = Client;
     type Worker = Worker;
 
     fn is_installed() -> bool {
-        Path::new(JAR).exists() && on_path("java").is_some()
+        on_path("mvn").is_some() && on_path("java").is_some()
     }
 
     async fn start(workers: usize) -> Result<Self> {
         let folder = tempfile::tempdir()?;
+        let class_path = download(folder.path())?;
         let addresses = free_addresses(3 * NODES)?;
         let mut config =
             "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false\n".to_owned();
@@ -52,7 +76,7 @@ impl Service for ZooKeeper {
             fs::write(data.join("myid"), format!("{n}"))?;
             fs::write(data.join("zoo.cfg"), format!("{config}dataDir={}\n", data.display()))?;
             let mut command = Command::new("java");
-            command.args(["-Xmx1g", "-cp", JAR, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]);
+            command.args(["-Xmx1g", "-cp"]).arg(&class_path).arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
             command.arg(data.join("zoo.cfg"));
             servers.push(Server::start(command, own[0].clone(), &data.join("log"))?);
         }
@@ -77,7 +101,9 @@ impl Service for ZooKeeper {
     }
 
     async fn connect(&self, endpoint: &str) -> Result<Client> {
-        Ok(Client::connect(endpoint).await?)
+        let client = Client::connect(endpoint).await?;
+        set_nodelay(endpoint)?;
+        Ok(client)
     }
 
     fn worker(client: Client, number: usize, _: u64) -> Worker {
