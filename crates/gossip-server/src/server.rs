@@ -29,6 +29,7 @@ mod response_memory;
 mod runs;
 mod shards;
 mod startup;
+mod worker_calls;
 
 pub use cluster::Cluster;
 pub use forward::{AuthMiddleware, Forwarder, MAX_HEADERS_WITH_TOKEN};
@@ -114,6 +115,7 @@ impl ServiceState {
         outcome.map(|(answer, place)| (answer, convert::write_info(place)))
     }
 
+    /// This future is moved for every call, so its rare branches are boxed to keep it small.
     async fn carry_out(
         &self,
         target: Target<'_>,
@@ -134,18 +136,18 @@ impl ServiceState {
         let outcome = tokio::select! {
             biased;
             outcome = self.core.submit(command, wait) => outcome,
-            error = auth.revoked(), if !wait.is_zero() => return Err(error),
+            error = async { Box::pin(auth.revoked()).await }, if !wait.is_zero() => return Err(error),
         };
         match outcome {
             Ok(answer) => Ok(answer),
-            Err(failure) => Err(error::failed(hinted(&self.core, &self.known, failure).await)),
+            Err(failure) => Err(error::failed(Box::pin(hinted(&self.core, &self.known, failure)).await)),
         }
     }
 
     /// Makes the error of an invalid or forbidden request wait for its turn, like any other response.
     async fn paced<T>(&self, checked: Result<T, Status>) -> Result<T, Status> {
         if checked.is_err() {
-            self.core.error_turn(Lane::UNKNOWN).await;
+            Box::pin(self.core.error_turn(Lane::UNKNOWN)).await;
         }
         checked
     }

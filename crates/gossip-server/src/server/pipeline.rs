@@ -10,7 +10,6 @@ use gossip_proto::pipeline::LIFETIME;
 use gossip_proto::v1::pipeline_request::Call;
 use gossip_proto::v1::pipeline_response::Answer;
 use gossip_proto::v1::pipeline_service_server::PipelineService;
-use gossip_proto::v1::shard_service_server::ShardService;
 use gossip_proto::v1::{PipelineRequest, PipelineResponse};
 use prost::Message;
 use tokio::sync::Semaphore;
@@ -18,7 +17,7 @@ use tokio::sync::mpsc::unbounded_channel;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Shards, error, split_request};
+use super::{ServiceState, Shards, error, split_request};
 use crate::auth::AuthContext;
 use crate::driver::Lane;
 
@@ -47,8 +46,9 @@ impl PipelineService for Shards {
                 Lane::scope(async move {
                     let answer = match call {
                         Ok(PipelineRequest { id, call }) => {
-                            let answer =
-                                serve(shards, auth, call).await.unwrap_or_else(|status| Answer::Error(status.into()));
+                            let answer = serve(&shards.0, auth, call)
+                                .await
+                                .unwrap_or_else(|status| Answer::Error(status.into()));
                             Ok(PipelineResponse { id, answer: Some(answer) })
                         }
                         Err(unreadable) => Err(unreadable),
@@ -67,23 +67,19 @@ impl PipelineService for Shards {
     }
 }
 
-async fn serve(shards: &Shards, auth: &AuthContext, call: Option<Call>) -> Result<Answer, Status> {
+async fn serve(state: &ServiceState, auth: &AuthContext, call: Option<Call>) -> Result<Answer, Status> {
     metrics::counter!("gossip_pipelined_calls_total").increment(1);
+    // The caller's roles may have changed since the stream opened.
+    let auth = &auth.refreshed();
     Ok(match call.ok_or_else(|| error::invalid(Invalid::new("call", "is missing, or unknown to this node")))? {
-        Call::Acquire(call) => Answer::Acquire(shards.acquire(with(auth, call)).await?.into_inner()),
-        Call::Claim(call) => Answer::Claim(shards.claim(with(auth, call)).await?.into_inner()),
-        Call::Renew(call) => Answer::Renew(shards.renew(with(auth, call)).await?.into_inner()),
-        Call::Checkpoint(call) => Answer::Checkpoint(shards.checkpoint(with(auth, call)).await?.into_inner()),
-        Call::Release(call) => Answer::Release(shards.release(with(auth, call)).await?.into_inner()),
-        Call::Complete(call) => Answer::Complete(shards.complete(with(auth, call)).await?.into_inner()),
-        Call::Park(call) => Answer::Park(shards.park(with(auth, call)).await?.into_inner()),
-        Call::SplitReplace(call) => Answer::SplitReplace(shards.split_replace(with(auth, call)).await?.into_inner()),
-        Call::SplitResidual(call) => Answer::SplitResidual(shards.split_residual(with(auth, call)).await?.into_inner()),
+        Call::Acquire(call) => Answer::Acquire(state.acquire(auth, call).await?),
+        Call::Claim(call) => Answer::Claim(state.claim(auth, call).await?),
+        Call::Renew(call) => Answer::Renew(state.renew(auth, call).await?),
+        Call::Checkpoint(call) => Answer::Checkpoint(state.checkpoint(auth, call).await?),
+        Call::Release(call) => Answer::Release(state.release(auth, call).await?),
+        Call::Complete(call) => Answer::Complete(state.complete(auth, call).await?),
+        Call::Park(call) => Answer::Park(state.park(auth, call).await?),
+        Call::SplitReplace(call) => Answer::SplitReplace(state.split_replace(auth, call).await?),
+        Call::SplitResidual(call) => Answer::SplitResidual(state.split_residual(auth, call).await?),
     })
-}
-
-fn with<M>(auth: &AuthContext, call: M) -> Request<M> {
-    let mut request = Request::new(call);
-    request.extensions_mut().insert(auth.clone());
-    request
 }

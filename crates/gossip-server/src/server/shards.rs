@@ -1,12 +1,12 @@
 //! Implements `ShardService`.
 
 use gossip_core::coordination::answer::{Query, View};
-use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId, WorkerId};
+use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId};
 use gossip_proto::v1;
 use gossip_proto::v1::shard_service_server::ShardService;
 use tonic::Request;
 
-use super::convert::{self, cursor, lease, wire_checkpoint, wire_child, wire_grant, wire_shard};
+use super::convert::{self, wire_shard};
 use super::{Reply, ServiceState, Target, read_response, split_request, surprise, surprised_view};
 
 /// Implements `ShardService`.
@@ -17,87 +17,37 @@ pub struct Shards(pub ServiceState);
 impl ShardService for Shards {
     async fn acquire(&self, request: Request<v1::AcquireRequest>) -> Reply<v1::GrantResponse> {
         let (auth, request) = split_request(request);
-        let op = || -> Result<Op, Invalid> {
-            Ok(Op::Acquire {
-                shard: ShardId::parse("shard", &request.shard)?,
-                worker: WorkerId::parse("worker", &request.worker)?,
-                lease_ms: request.lease_ms,
-            })
-        };
-        match self.0.mutate(target!(auth, request), request.wait_ms, op()).await? {
-            (Answer::Granted(grant), write) => {
-                Ok(self.0.mutation_response(wire_grant(grant, write, &self.0.fence_offset)))
-            }
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.acquire(&auth, request).await?))
     }
 
     async fn claim(&self, request: Request<v1::ClaimRequest>) -> Reply<v1::GrantResponse> {
         let (auth, request) = split_request(request);
-        let worker = WorkerId::parse("worker", &request.worker);
-        let op = worker.map(|worker| Op::Claim { worker, lease_ms: request.lease_ms });
-        match self.0.mutate(target!(auth, request), request.wait_ms, op).await? {
-            (Answer::Granted(grant), write) => {
-                Ok(self.0.mutation_response(wire_grant(grant, write, &self.0.fence_offset)))
-            }
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.claim(&auth, request).await?))
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Reply<v1::RenewResponse> {
         let (auth, request) = split_request(request);
-        let op =
-            lease(request.lease, &self.0.fence_offset).map(|lease| Op::Renew { lease, lease_ms: request.lease_ms });
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Renewed { granted, deadline }, write) => Ok(self.0.mutation_response(v1::RenewResponse {
-                granted_ms: granted.0,
-                deadline_ms: deadline.0,
-                write,
-            })),
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.renew(&auth, request).await?))
     }
 
     async fn checkpoint(&self, request: Request<v1::CheckpointRequest>) -> Reply<v1::CheckpointResponse> {
         let (auth, request) = split_request(request);
-        let moved = request.cursor.ok_or_else(|| Invalid::new("cursor", "is missing")).map(cursor);
-        let op =
-            lease(request.lease, &self.0.fence_offset).and_then(|lease| Ok(Op::Checkpoint { lease, cursor: moved? }));
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Checkpointed { cursor }, write) => {
-                Ok(self.0.mutation_response(wire_checkpoint(cursor, write, &self.0.fence_offset)))
-            }
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.checkpoint(&auth, request).await?))
     }
 
     async fn release(&self, request: Request<v1::ReleaseRequest>) -> Reply<v1::ReleaseResponse> {
         let (auth, request) = split_request(request);
-        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::Release { lease });
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Released, write) => Ok(self.0.mutation_response(v1::ReleaseResponse { write })),
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.release(&auth, request).await?))
     }
 
     async fn complete(&self, request: Request<v1::CompleteRequest>) -> Reply<v1::CompleteResponse> {
         let (auth, request) = split_request(request);
-        let cursor = request.cursor.map(cursor);
-        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::Complete { lease, cursor });
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Completed, write) => Ok(self.0.mutation_response(v1::CompleteResponse { write })),
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.complete(&auth, request).await?))
     }
 
     async fn park(&self, request: Request<v1::ParkRequest>) -> Reply<v1::ParkResponse> {
         let (auth, request) = split_request(request);
-        let reason = request.reason;
-        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::Park { lease, reason });
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Parked, write) => Ok(self.0.mutation_response(v1::ParkResponse { write })),
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.park(&auth, request).await?))
     }
 
     async fn unpark(&self, request: Request<v1::UnparkRequest>) -> Reply<v1::UnparkResponse> {
@@ -122,27 +72,12 @@ impl ShardService for Shards {
 
     async fn split_replace(&self, request: Request<v1::SplitReplaceRequest>) -> Reply<v1::SplitReplaceResponse> {
         let (auth, request) = split_request(request);
-        let cuts = request.cuts.into_iter().map(Into::into).collect();
-        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::SplitReplace { lease, cuts });
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Replaced { children }, write) => Ok(self.0.mutation_response(v1::SplitReplaceResponse {
-                children: children.into_iter().map(wire_child).collect(),
-                write,
-            })),
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.split_replace(&auth, request).await?))
     }
 
     async fn split_residual(&self, request: Request<v1::SplitResidualRequest>) -> Reply<v1::SplitResidualResponse> {
         let (auth, request) = split_request(request);
-        let at = request.at.into();
-        let op = lease(request.lease, &self.0.fence_offset).map(|lease| Op::SplitResidual { lease, at });
-        match self.0.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Split { residual }, write) => {
-                Ok(self.0.mutation_response(v1::SplitResidualResponse { residual: Some(wire_child(residual)), write }))
-            }
-            other => Err(surprise(&other)),
-        }
+        Ok(self.0.mutation_response(self.0.split_residual(&auth, request).await?))
     }
 
     async fn get_shard(&self, request: Request<v1::GetShardRequest>) -> Reply<v1::GetShardResponse> {
