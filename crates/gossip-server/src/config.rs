@@ -159,6 +159,9 @@ pub struct NodeArgs {
     /// machine or the cgroup]
     #[arg(long, env = "GOSSIP_MEMORY_MIB", value_parser = clap::value_parser!(u64).range(128..=1 << 30))]
     pub memory_mib: Option<u64>,
+    /// The number of threads for connections and consensus [default: a quarter of the cores, from 1 to 4]
+    #[arg(long, env = "GOSSIP_THREADS", value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub threads: Option<u16>,
     /// Keep the cluster from rising above this level, so that you can roll back
     #[arg(long, env = "GOSSIP_HOLD_LEVEL", value_name = "LEVEL")]
     pub hold_level: Option<u32>,
@@ -238,6 +241,8 @@ pub struct Settings {
     pub clock_control: Option<PathBuf>,
     /// The addresses of fault-injecting proxies, by peer name.
     pub detours: BTreeMap<String, String>,
+    /// The number of threads for connections and consensus.
+    pub threads: usize,
     /// Internal sizes and limits.
     pub tuning: Tuning,
     /// The planted bug.
@@ -327,6 +332,7 @@ impl NodeArgs {
             snapshot_mib: defaults.snapshot_bytes >> 20,
             in_flight_mib: IN_FLIGHT_MIB,
             memory_mib: None,
+            threads: None,
             hold_level: None,
             shards_per_tenant,
             runs_per_tenant,
@@ -442,6 +448,7 @@ impl NodeArgs {
             memory_bytes,
             in_flight_bytes,
             clock_control: self.clock_control,
+            threads: self.threads.map_or_else(crate::runtime::default_threads, usize::from),
             tuning,
             detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),
             planted,

@@ -24,6 +24,7 @@ pub mod moves;
 pub mod node;
 mod port;
 pub mod restore;
+mod runtime;
 pub mod server;
 mod signals;
 mod status;

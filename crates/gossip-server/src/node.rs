@@ -66,11 +66,10 @@ struct Shutdown {
     closing: watch::Sender<bool>,
 }
 
-/// Runs a node until it stops. Consensus and all connections share one thread. `started` receives the listening
-/// address.
+/// Runs a node until it stops. `started` receives the listening address.
 pub fn run_to_end(settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Result<(), Exit> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| Exit::Fatal(format!("cannot start the async runtime: {e}")))?;
+    let runtime = crate::runtime::build(settings.threads)
+        .map_err(|e| Exit::Fatal(format!("cannot start the async runtime: {e}")))?;
     let outcome = runtime.block_on(run(settings, started));
     // The store is closed. Only DNS lookups can still be running, and they may be slow.
     runtime.shutdown_background();

@@ -1,4 +1,4 @@
-//! The consensus task. It runs on the same thread as the connections, so that requests need no context switch.
+//! The consensus task. It runs on the same threads as the connections, so that requests need no context switch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

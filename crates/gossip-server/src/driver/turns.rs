@@ -1,4 +1,4 @@
-//! Divides the node's thread among lanes.
+//! Divides the node's threads among lanes.
 //!
 //! Most of a request's cost is in receiving it and in sending its response, whether or not it is admitted. The runtime runs
 //! tasks in order of arrival, so each step of a renewal would wait for thousands of a flood's requests. Responses are
