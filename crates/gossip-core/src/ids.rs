@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::de::{self, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A validation error for a name, key or number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -26,7 +27,7 @@ macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $max:expr, $extra:literal $(, $reserved:expr)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub struct $name(Arc<str>);
+        pub struct $name(#[serde(deserialize_with = "read_name")] Arc<str>);
 
         impl $name {
             /// The longest name, in bytes.
@@ -69,6 +70,25 @@ macro_rules! name {
             }
         }
     };
+}
+
+/// Deserializes a name with one allocation. Serde's own code for `Arc<str>` needs two.
+fn read_name<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
+    struct Name;
+
+    impl Visitor<'_> for Name {
+        type Value = Arc<str>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a string")
+        }
+
+        fn visit_str<E: de::Error>(self, text: &str) -> Result<Arc<str>, E> {
+            Ok(text.into())
+        }
+    }
+
+    from.deserialize_str(Name)
 }
 
 fn check_name(field: &str, text: &str, max: usize, extra: &str) -> Result<(), Invalid> {

@@ -14,6 +14,11 @@ use super::api::NodeId;
 /// Merges consecutive appends, up to `max_bytes` of entries in a message. The order of messages to each node is
 /// preserved.
 pub(super) fn join(messages: Vec<Message>, max_bytes: u64) -> Vec<Message> {
+    // The search ends at the first repeated receiver, so the number of nodes bounds it.
+    let repeats = |(at, message): (usize, &Message)| messages[..at].iter().any(|earlier| earlier.to == message.to);
+    if !messages.iter().enumerate().any(repeats) {
+        return messages;
+    }
     let mut joined: Vec<Message> = Vec::with_capacity(messages.len());
     // The position and the size of the last message to each node.
     let mut newest: BTreeMap<NodeId, (usize, u64)> = BTreeMap::new();

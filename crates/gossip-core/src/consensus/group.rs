@@ -237,6 +237,11 @@ impl<M: StateMachine> Group<M> {
         Some(self.raft.raft.leader_id).filter(|id| *id != raft::INVALID_ID)
     }
 
+    /// The current term, if this node is its leader.
+    pub fn leading_term(&self) -> Option<u64> {
+        self.leads().then_some(self.raft.raft.term)
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.raft.raft.state == StateRole::Leader
     }

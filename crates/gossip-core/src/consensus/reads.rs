@@ -44,6 +44,15 @@ impl<M: StateMachine> Reads<M> {
         self.count
     }
 
+    /// Whether no read waits for its confirmation, and no ReadIndex request for its response.
+    pub(super) fn are_all_confirmed(&self) -> bool {
+        self.unbatched.is_empty() && self.requested.is_empty()
+    }
+
+    pub(super) fn has_confirmed(&self) -> bool {
+        !self.confirmed.is_empty()
+    }
+
     pub(super) fn add(&mut self, token: Token, query: M::Query) {
         self.unbatched.push((token, query));
         self.count += 1;

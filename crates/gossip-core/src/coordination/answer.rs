@@ -73,6 +73,7 @@ pub struct Grant {
     /// The last checkpoint, from which the new holder resumes.
     pub cursor: Option<Cursor>,
     /// The metadata that the shard was registered with.
+    #[serde(with = "crate::bytes")]
     pub metadata: Vec<u8>,
 }
 
@@ -159,6 +160,7 @@ pub struct RunSummary {
     /// The run's status.
     pub status: RunStatus,
     /// The metadata that the run was created with.
+    #[serde(with = "crate::bytes")]
     pub metadata: Vec<u8>,
     /// Why the run failed or was cancelled; empty otherwise.
     pub reason: String,
@@ -279,6 +281,7 @@ pub struct ShardView {
     /// How far the shard has been processed.
     pub cursor: Option<Cursor>,
     /// The metadata supplied at registration. Child shards inherit it.
+    #[serde(with = "crate::bytes")]
     pub metadata: Vec<u8>,
     /// Why the shard is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,

@@ -1,6 +1,6 @@
 //! The state's invariants. They are checked by the simulator, and whenever a snapshot is restored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::answer::{ShardCounts, ShardStatus};
@@ -256,12 +256,11 @@ fn check_coverage(run: &Run) -> Checked {
 
 /// Merges adjacent ranges, and rejects overlapping ones.
 fn union<'a>(ranges: impl Iterator<Item = &'a Range>) -> Result<Vec<(&'a Key, &'a Key)>, RunViolation> {
-    let sorted: BTreeMap<(&Key, &Key), usize> = ranges.fold(BTreeMap::new(), |mut map, range| {
-        *map.entry((&range.start, &range.end)).or_default() += 1;
-        map
-    });
+    let mut sorted: Vec<(&Key, &Key)> = ranges.map(|range| (&range.start, &range.end)).collect();
+    sorted.sort_unstable();
     let mut joined: Vec<(&Key, &Key)> = Vec::new();
-    for ((start, end), times) in sorted {
+    for equal in sorted.chunk_by(|a, b| a == b) {
+        let ((start, end), times) = (equal[0], equal.len());
         let touches = match joined.last() {
             Some((_, last)) => {
                 ensure(!last.is_empty() && *last <= start, Rule::Coverage, None, || {

@@ -69,7 +69,7 @@ impl StateMachine for State {
 
     fn snapshot(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        self.encoder()(&mut |piece| bytes.extend_from_slice(piece));
+        self.write_snapshot(&mut |piece| bytes.extend_from_slice(piece));
         bytes
     }
 

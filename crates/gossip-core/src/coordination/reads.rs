@@ -111,7 +111,7 @@ impl Run {
             }),
             cursor: cursor.as_deref().cloned(),
             metadata: Vec::new(),
-            reason: reason.to_string(),
+            reason: String::from(&**reason),
             moved: timing.moved,
             skipped: *skipped,
         }
