@@ -15,8 +15,6 @@ mod shape;
 mod shard;
 mod size;
 
-use std::collections::HashMap;
-
 pub use check::{Checked, Mismatch, Response, same, wrong};
 pub use encoding::{Missing, record};
 pub use quotas::{QuotaTable, Quotas};
@@ -33,6 +31,9 @@ pub(crate) use oplog::{ANSWER_BYTES, ANSWERS};
 
 use oplog::RecentChanges;
 use run::Entry;
+
+/// The model looks up several short names for each entry. With the default hash function, that takes a tenth of its time.
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 
 /// All tenants.
 #[derive(Clone, Debug, Default)]

@@ -75,7 +75,10 @@ impl Map {
 
     /// Sets the value for a keyword.
     pub fn set(&mut self, keyword: &str, value: Value) {
-        self.insert(Value::keyword(keyword), value);
+        match self.0.iter_mut().find(|(k, _)| matches!(k, Value::Keyword(name) if name == keyword)) {
+            Some((_, old)) => *old = value,
+            None => self.0.push((Value::keyword(keyword), value)),
+        }
     }
 }
 
@@ -122,7 +125,7 @@ impl Value {
             Self::Map(map) => map,
             _ => Map::new(),
         };
-        map.insert(Self::keyword(keyword), value.into());
+        map.set(keyword, value.into());
         Self::Map(map)
     }
 
@@ -190,7 +193,13 @@ impl Value {
 
     /// Encodes a key as a hex string, as histories store it.
     pub fn hex_key(bytes: &[u8]) -> Self {
-        Self::Str(hex::encode(bytes))
+        // Several times faster than `hex::encode`, which appends one character at a time.
+        let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+        let mut text = vec![0; 2 * bytes.len()];
+        for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
+            pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
+        }
+        Self::Str(String::from_utf8(text).expect("hexadecimal digits are ASCII"))
     }
 }
 

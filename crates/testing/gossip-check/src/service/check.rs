@@ -1,6 +1,6 @@
 //! Compares a response with the model's, and identifies the invariant that a difference violates.
 
-use super::{Expected, Logged, Service};
+use super::{Answer, Expected, Logged, Service};
 use crate::history::Value;
 
 /// A response that differs from the model's.
@@ -19,6 +19,8 @@ pub enum Response<'a> {
     /// The response, and the index of the entry in which the mutation took effect. The index is 0 if the service has discarded
     /// it.
     Answer(&'a Value, u64),
+    /// The same, for a caller that has the response in the model's own type.
+    Typed(&'a Answer, u64),
     Refusal(&'a str),
     /// The mutation took effect, but no response arrived.
     Nothing,
@@ -61,6 +63,19 @@ pub fn same(expected: &Value, seen: &Value) -> Checked {
     Ok(())
 }
 
+impl Response<'_> {
+    /// Compares the response's fields, if it has any, with the expected ones.
+    fn compare(self, expected: &Answer) -> Checked {
+        match self {
+            Response::Answer(value, _) => same(&expected.to_value(Value::Nil), value),
+            Response::Typed(answer, _) if answer != expected => {
+                same(&expected.to_value(Value::Nil), &answer.to_value(Value::Nil))
+            }
+            Response::Typed(..) | Response::Refusal(_) | Response::Nothing => Ok(()),
+        }
+    }
+}
+
 impl Service {
     /// Checks the outcome of the next entry, and applies the entry if it took effect. With `undo`, a wrong response
     /// leaves the model unchanged.
@@ -69,12 +84,13 @@ impl Service {
     /// The difference from the model.
     pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>, undo: bool) -> Checked {
         let expected = self.expected(logged);
-        let answer = match response {
+        match response {
             Response::Refusal(reason) => return refused(reason, &expected),
-            Response::Answer(value, effect) if effect != logged.index => return repeated(effect, &expected, value),
-            Response::Answer(value, _) => Some(value),
-            Response::Nothing => None,
-        };
+            Response::Answer(_, effect) | Response::Typed(_, effect) if effect != logged.index => {
+                return repeated(effect, &expected, response);
+            }
+            _ => {}
+        }
         match expected {
             Expected::Refused(why) => {
                 wrong(broken_by(why[0]), format!("the call succeeded, but must be rejected with {}", why[0]))
@@ -82,8 +98,7 @@ impl Service {
             Expected::Repeated(_, first) => wrong("S5", format!("the call took effect again, after entry {first}")),
             Expected::New => {
                 let before = undo.then(|| self.before(logged));
-                let expected = self.execute(logged);
-                let checked = answer.map_or(Ok(()), |answer| same(&expected.to_value(Value::Nil), answer));
+                let checked = response.compare(&self.execute(logged));
                 if let Some(before) = before.filter(|_| checked.is_err()) {
                     self.undo(logged, before);
                 }
@@ -139,11 +154,9 @@ fn refused(reason: &str, expected: &Expected) -> Checked {
 }
 
 /// Checks a replayed response. `effect` is 0 if the service has discarded the original entry's index.
-fn repeated(effect: u64, expected: &Expected, answer: &Value) -> Checked {
+fn repeated(effect: u64, expected: &Expected, response: Response<'_>) -> Checked {
     match expected {
-        Expected::Repeated(first, index) if effect == 0 || effect == *index => {
-            same(&first.to_value(Value::Nil), answer)
-        }
+        Expected::Repeated(first, index) if effect == 0 || effect == *index => response.compare(first),
         Expected::Repeated(_, index) => {
             wrong("S5", format!("the call took effect at entry {index}, but the response reports entry {effect}"))
         }

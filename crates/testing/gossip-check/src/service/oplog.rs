@@ -1,7 +1,8 @@
 //! The model of a run's op log: the responses that it remembers for retries, and when it evicts them.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
+use super::HashMap;
 use super::request::{Answer, Cursor, Expected, Id, Mutation, Request, Write};
 
 /// Limits of a shard's op log: the number of responses, and their bytes of ranges and cursors.
@@ -60,7 +61,12 @@ pub(super) struct OpLog {
 
 impl OpLog {
     pub(super) fn new(per_shard: usize) -> Self {
-        OpLog { known: HashMap::new(), rings: HashMap::new(), item_changes: RecentChanges::default(), per_shard }
+        OpLog {
+            known: HashMap::default(),
+            rings: HashMap::default(),
+            item_changes: RecentChanges::default(),
+            per_shard,
+        }
     }
 
     /// The outcome of a request whose op id is remembered.

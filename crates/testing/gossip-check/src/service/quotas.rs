@@ -1,7 +1,6 @@
 //! The model of quotas: the values that were set, and the defaults of the others.
 
-use std::collections::HashMap;
-
+use super::HashMap;
 use super::oplog::RecentChanges;
 use super::request::{Answer, Expected, Id, QuotaChange, Request};
 

@@ -1,7 +1,8 @@
 //! The model of a run: its shards, and the order of checks.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use super::HashMap;
 use super::oplog::{ANSWERS, ITEM_ANSWERS, OpLog};
 use super::request::{
     Answer, Bytes, Cursor, Expected, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView,
@@ -92,11 +93,11 @@ impl Run {
             shards: BTreeMap::new(),
             limit: None,
             retention_ms: None,
-            reasons: HashMap::new(),
+            reasons: HashMap::default(),
             members: Vec::new(),
             removing: BTreeSet::new(),
             retained_since: 0,
-            released: HashMap::new(),
+            released: HashMap::default(),
             deleted_fence: 0,
             deleted_shards: 0,
             metadata_bytes,
@@ -104,7 +105,7 @@ impl Run {
             children: 0,
             op_log: OpLog::new(if kind == Kind::Pool { ITEM_ANSWERS } else { ANSWERS }),
             grants: 0,
-            turns: HashMap::new(),
+            turns: HashMap::default(),
         })
     }
 
