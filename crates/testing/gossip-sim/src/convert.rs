@@ -2,11 +2,20 @@
 
 use gossip_check::service::{self, Grant, LeaseId, Mutation, NewShard, Request, Root, RunView, Shard, Status, Write};
 use gossip_core::coordination::answer::{ChildShard, LeaseView};
-use gossip_core::coordination::{Answer, Command, Cursor, Item, Op, Range, ShardSpec, ShardView};
+use gossip_core::coordination::{Answer, Command, Cursor, Item, Op, OpId, Range, ShardSpec, ShardView};
 
 /// Converts an error reason to the format used in histories.
 pub fn in_history(reason: &str) -> String {
-    reason.to_ascii_lowercase().replace('_', "-")
+    let mut name = reason.replace('_', "-");
+    name.make_ascii_lowercase();
+    name
+}
+
+/// Equals the op id's text, without the cost of formatting.
+fn op_id(OpId(number): OpId) -> service::Id {
+    let mut digits = [0; 32];
+    hex::encode_to_slice(number.to_be_bytes(), &mut digits).expect("each byte has two digits");
+    str::from_utf8(&digits).expect("hexadecimal digits are ASCII").into()
 }
 
 fn range(range: &Range) -> service::Range {
@@ -88,8 +97,7 @@ pub fn request(command: &Command) -> Request {
         }
     };
     let run = command.run.as_str().into();
-    let op_id = command.op_id.to_string().into();
-    Request { tenant: command.tenant.as_str().into(), run, op_id, mutation }
+    Request { tenant: command.tenant.as_str().into(), run, op_id: op_id(command.op_id), mutation }
 }
 
 fn write(command: &Command, write: Write) -> Mutation {

@@ -320,7 +320,7 @@ impl World {
         match event {
             Event::Deliver { from, to, message } => self.arrive(from, to, message),
             Event::Undelivered { place, generation, to, snapshot } => self.undelivered(place, generation, to, snapshot),
-            Event::Encoded { place, generation, frozen } => self.encoded(place, generation, frozen),
+            Event::Encoded { place, generation, frozen } => self.encoded(place, generation, *frozen),
             Event::Synced { place, generation } => self.synced(place, generation),
             Event::Wake { place, generation } => self.wake(place, generation),
             Event::Packet { to, packet } => self.packet(to, packet),

@@ -5,8 +5,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, Hasher};
 use std::rc::Rc;
 
+use foldhash::quality::FixedState;
 use gossip_check::service::Quotas;
 use gossip_core::consensus::{Encoder, RestoreError, StateMachine};
 use gossip_core::coordination::{
@@ -15,10 +17,8 @@ use gossip_core::coordination::{
 };
 use gossip_core::level::Level as Known;
 
-use super::logs::fold;
 use super::model::Model;
 use super::{Checked, Rule, Violation, ensure};
-use crate::rng::mix;
 
 /// The result of a command.
 type Outcome = Result<Answer, Rejection>;
@@ -140,18 +140,22 @@ impl Ledger {
         };
         self.note(checked);
         if index / DIGEST_EVERY != previous / DIGEST_EVERY {
-            self.check_digest(index, &state.snapshot(), state);
+            self.check_digest(index, state);
         }
     }
 
-    /// Compares the whole state at this index, given as the snapshot `bytes`, with every other node's state at the same index.
-    fn check_digest(&mut self, index: u64, bytes: &[u8], state: &State) {
+    /// Compares the whole state at this index, as its snapshot encodes it, with every other node's state at the same index.
+    fn check_digest(&mut self, index: u64, state: &State) {
         if self.blind {
             return;
         }
         self.compared += 1;
+        // Equal states are written in equal pieces.
+        let mut hasher = FixedState::default().build_hasher();
+        state.write_snapshot(&mut |piece| hasher.write(piece));
         // Include the op log's size, because a snapshot that omits data looks the same on every node.
-        let digest = mix(fold(0, bytes) ^ state.totals().op_log_entries);
+        hasher.write_u64(state.totals().op_log_entries);
+        let digest = hasher.finish();
         let first = *self.digests.entry((index, state.level())).or_insert(digest);
         let checked = ensure(first == digest, Rule::AppliedPrefix, || {
             format!("after index {index} the whole state differs from another node's: {:?}", state.totals())
@@ -192,7 +196,7 @@ impl Ledger {
         if self.blind {
             return;
         }
-        self.check_digest(index, &state.snapshot(), state);
+        self.check_digest(index, state);
         let own = state.check_invariants().map_err(|violation| Violation::new(Rule::State, violation.to_string()));
         self.note(own);
         if index == self.newest {
@@ -291,12 +295,11 @@ impl StateMachine for CheckedStateMachine {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        let state = self.state.snapshot();
         if self.applied > 0 {
-            self.ledger.borrow_mut().check_digest(self.applied, &state, &self.state);
+            self.ledger.borrow_mut().check_digest(self.applied, &self.state);
         }
         let mut bytes = self.applied.to_le_bytes().to_vec();
-        bytes.extend(state);
+        self.state.write_snapshot(&mut |piece| bytes.extend_from_slice(piece));
         bytes
     }
 
@@ -304,7 +307,7 @@ impl StateMachine for CheckedStateMachine {
         let bytes = self.snapshot();
         let later = self.state.freeze();
         Box::new(move |sink| {
-            let mut state = Vec::new();
+            let mut state = Vec::with_capacity(bytes.len());
             later(&mut |piece| state.extend_from_slice(piece));
             assert!(state == bytes[size_of::<u64>()..], "a later entry modified the snapshot's copy of the state");
             sink(&bytes);

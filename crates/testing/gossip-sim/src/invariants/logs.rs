@@ -2,11 +2,12 @@
 //! and follow entries of the same term; by induction the logs before them are equal.
 
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 
+use foldhash::quality::FixedState;
 use raft::eraftpb::Entry;
 
 use super::{Checked, Rule, ensure};
-use crate::rng::mix;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Known {
@@ -49,17 +50,6 @@ impl Logs {
     }
 }
 
-/// Mixes bytes into a fingerprint.
-pub(super) fn fold(hash: u64, bytes: &[u8]) -> u64 {
-    let mut words = bytes.chunks_exact(8);
-    let hash = words.by_ref().fold(hash, |hash, word| {
-        let word = word.try_into().map_or(0, u64::from_le_bytes);
-        mix(hash ^ word)
-    });
-    let rest = words.remainder().iter().fold(1u64, |word, &byte| word << 8 | u64::from(byte));
-    mix(hash ^ rest)
-}
-
 fn digest(entry: &Entry) -> u64 {
-    fold(fold(entry.entry_type as u64, &entry.data), &entry.context)
+    FixedState::default().hash_one((entry.entry_type as u64, &entry.data[..], &entry.context[..]))
 }

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_check::history::Value;
 use gossip_check::service::{self, Expected, Id, Logged, Moment, Quotas, Response, Service};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::OP_LOG_PER_SHARD;
@@ -131,10 +130,7 @@ impl Model {
         let rotates_claims = Some(self.level >= 1);
         let logged = Logged { index, at, request: &request, claimed: None, rotates_claims };
         let checked = match answer {
-            Ok(success) => {
-                let success = convert::answer(success).to_value(Value::Nil);
-                self.service.check(&logged, Response::Answer(&success, effect), false)
-            }
+            Ok(success) => self.service.check(&logged, Response::Typed(&convert::answer(success), effect), false),
             Err(why) => self.service.check(&logged, Response::Refusal(&convert::in_history(why.reason())), false),
         };
         checked.map_err(|why| broken(why, (stamp, command, answer)))

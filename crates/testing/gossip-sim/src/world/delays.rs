@@ -37,6 +37,8 @@ pub(super) struct Delays {
     held: BTreeMap<Link, HeldLink>,
     /// The faults that wait for a trigger, by their number in the schedule.
     armed: Vec<(Trigger, usize)>,
+    /// Each trigger that was ever armed, once. Many faults may wait, but they share a few triggers.
+    triggers: Vec<Trigger>,
     /// When each paused node will resume.
     resumes: BTreeMap<usize, Nanos>,
     rng: Rng,
@@ -45,7 +47,7 @@ pub(super) struct Delays {
 impl Delays {
     pub(super) fn new(options: &Options) -> Self {
         let rng = Rng::stream(options.seed, Subject::Delays);
-        Delays { held: BTreeMap::new(), armed: Vec::new(), resumes: BTreeMap::new(), rng }
+        Delays { held: BTreeMap::new(), armed: Vec::new(), triggers: Vec::new(), resumes: BTreeMap::new(), rng }
     }
 
     pub(super) fn hold(&mut self, links: &[Link]) {
@@ -56,7 +58,14 @@ impl Delays {
         self.held.contains_key(&link)
     }
 
+    pub(super) fn held_links(&self) -> impl Iterator<Item = Link> {
+        self.held.keys().copied()
+    }
+
     pub(super) fn arm(&mut self, trigger: Trigger, number: usize) {
+        if !self.triggers.contains(&trigger) {
+            self.triggers.push(trigger);
+        }
         self.armed.push((trigger, number));
     }
 
@@ -96,6 +105,9 @@ impl World {
 
     /// Starts the oldest group of faults that waits for such a message.
     fn fire(&mut self, message: &Message, from: usize, to: usize) {
+        if !self.delays.triggers.iter().any(|trigger| trigger.matches(message)) {
+            return;
+        }
         let now = self.queue.now();
         let Some(&(trigger, oldest)) = self.delays.armed.iter().find(|(trigger, _)| trigger.matches(message)) else {
             return;

@@ -170,7 +170,9 @@ impl Disk {
             }
         }
         let store = self.store.as_mut().expect("only a running process writes");
-        store.queue.push(vec![write], |batch| store.waiting.extend(batch))
+        store.queue.push(vec![write], |batch| {
+            if store.waiting.is_empty() { store.waiting = batch } else { store.waiting.extend(batch) }
+        })
     }
 
     /// The term of the entry before `index`, as it will be when everything is written.

@@ -28,7 +28,7 @@ pub(super) enum Event {
     Encoded {
         place: usize,
         generation: u32,
-        frozen: Frozen,
+        frozen: Box<Frozen>,
     },
     Synced {
         place: usize,

@@ -51,9 +51,10 @@ impl Health {
     }
 
     fn record(&mut self, now: Nanos, faults: Faults) {
-        if std::mem::replace(&mut self.last, faults) == faults {
+        if self.last == faults {
             return;
         }
+        self.last = faults;
         let Faults { healthy, unreachable } = faults;
         for (set, since) in &mut self.majorities {
             let is_connected = (0..).zip(unreachable).all(|(from, to)| *set >> from & 1 == 0 || *set & to == 0);
@@ -66,17 +67,14 @@ impl Health {
 impl World {
     /// Records the current faults. Runs after every event.
     pub(super) fn observe_health(&mut self) {
-        let nodes = self.machines.len();
-        let mut faults = Faults::default();
+        let mut faults = Faults { healthy: 0, unreachable: self.net.faulty_links() };
+        self.delays.held_links().for_each(|(from, to)| faults.unreachable[from] |= 1 << to);
         for (place, machine) in self.machines.iter().enumerate() {
             // A process may be killed and started within one event.
             let is_same =
                 std::mem::replace(&mut self.health.generations[place], machine.generation) == machine.generation;
             let is_healthy = is_same && machine.is_up() && machine.disk.is_healthy() && !self.needs_replacement(place);
             faults.healthy |= Nodes::from(is_healthy) << place;
-            for to in 0..nodes {
-                faults.unreachable[place] |= Nodes::from(!self.is_open(place, to) || self.net.is_slow(place, to)) << to;
-            }
         }
         // A leader whose clock is beyond the margin does not have the default timeouts, and any node may be the leader.
         if self.machines.iter().any(|machine| machine.clock.is_wild()) {

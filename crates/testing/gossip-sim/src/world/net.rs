@@ -32,6 +32,8 @@ pub struct Net {
     options: NetOptions,
     nodes: usize,
     links: Vec<Link>,
+    /// For each node, one bit for each node to which its link is cut or slow. Derived from the links.
+    faulty: [u32; 8],
     worker_rng: Vec<Rng>,
     worker_cuts: Vec<u32>,
 }
@@ -52,6 +54,7 @@ impl Net {
             options: options.net,
             nodes: n,
             links: (0..n * n).map(link).collect(),
+            faulty: [0; 8],
             worker_rng: (0..clients).map(|w| Rng::stream(options.seed, Subject::Link(u32::MAX, w as u32))).collect(),
             worker_cuts: vec![0; clients],
         }
@@ -117,6 +120,15 @@ impl Net {
                 cuts.swap_remove(at);
             }
         }
+        self.find_faulty();
+    }
+
+    fn find_faulty(&mut self) {
+        self.faulty = [0; 8];
+        for (index, link) in self.links.iter().enumerate() {
+            let is_faulty = !link.cuts.is_empty() || link.slowness > 1;
+            self.faulty[index / self.nodes] |= u32::from(is_faulty) << (index % self.nodes);
+        }
     }
 
     /// Whether this directed link drops all messages.
@@ -124,14 +136,15 @@ impl Net {
         !self.links[from * self.nodes + to].cuts.is_empty()
     }
 
-    /// Whether this directed link has more than its usual latency.
-    pub fn is_slow(&self, from: usize, to: usize) -> bool {
-        self.links[from * self.nodes + to].slowness > 1
+    /// For each node, one bit for each node to which its link is cut or has more than its usual latency.
+    pub fn faulty_links(&self) -> [u32; 8] {
+        self.faulty
     }
 
     /// Sets the factor on the latency of these links.
     pub fn slow(&mut self, links: &[(usize, usize)], slowness: u64) {
         links.iter().for_each(|&(from, to)| self.link(from, to).slowness = slowness);
+        self.find_faulty();
     }
 
     /// Disconnects a worker. If `cut` is false, removes one such fault.
@@ -146,6 +159,7 @@ impl Net {
             link.cuts.clear();
             link.slowness = 1;
         }
+        self.find_faulty();
         self.worker_cuts.fill(0);
         let NetOptions { loss, duplicate, reorder, lost_answer, .. } = &mut self.options;
         *loss = 0;

@@ -1,7 +1,7 @@
 //! The simulator's driver. It passes inputs to a node and handles its outputs, holding back each output until its write is
 //! durable.
 
-use gossip_core::consensus::{Frozen, Input, NodeId, Output, Persist, Role, Ticket, Token};
+use gossip_core::consensus::{Frozen, Input, NodeId, Output, Persist, Ticket, Token};
 use gossip_core::coordination::{Command, Rejection};
 use raft::eraftpb::{Message, MessageType};
 
@@ -64,7 +64,7 @@ impl World {
                     // finished.
                     let takes = MILLI << (self.queue.planned() % 10);
                     let generation = self.machines[place].generation;
-                    self.queue.after(takes, Event::Encoded { place, generation, frozen });
+                    self.queue.after(takes, Event::Encoded { place, generation, frozen: Box::new(frozen) });
                 }
                 Output::Send { message, after } => {
                     if let Some(message) = process.outbox.admit(message, after) {
@@ -94,9 +94,8 @@ impl World {
         self.check_ledger();
         self.check_configuration(place);
         let Some(process) = &self.machines[place].process else { return };
-        let status = process.group.status();
-        if status.role == Role::Leader {
-            if let Err(violation) = self.elections.leads(status.id, status.term)
+        if let Some(term) = process.group.leading_term() {
+            if let Err(violation) = self.elections.leads(self.machines[place].id, term)
                 && !self.blind
             {
                 self.fail(violation);

@@ -29,7 +29,9 @@ impl<E> PartialOrd for Scheduled<E> {
 impl<E> Ord for Scheduled<E> {
     /// Reversed, because `BinaryHeap` is a max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.sequence).cmp(&(self.at, self.sequence))
+        // One wide comparison needs no branch.
+        let key = |of: &Self| u128::from(of.at) << 64 | u128::from(of.sequence);
+        key(other).cmp(&key(self))
     }
 }
 
