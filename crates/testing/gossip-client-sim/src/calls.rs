@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use gossip_check::service::{self, Answer, LeaseId, Mutation, Request, RunView, Status, Write};
-use gossip_client::clock::Moment;
-use gossip_client::{Client, Cursor, Error, Grant, LeaseRef, OpId, Range, Renewal, RunInfo, with_place};
+use gossip_check::service::{LeaseId, Mutation, Request, Write};
+use gossip_client::{Client, Error, LeaseRef, OpId, with_place};
 
+use crate::answers::Answered;
 use crate::environment::{DriftingClock, Millis, chance, now};
 use crate::record::{Call, CallEnd, Record};
 
@@ -20,7 +20,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Makes a call. After an indefinite error it often repeats the call with the same op id, as the manual advises.
-    pub(crate) async fn call<T: Response>(
+    pub(crate) async fn call<T: Answered>(
         &self,
         run: &str,
         (mutation, wait): (Mutation, Millis),
@@ -50,65 +50,4 @@ pub(crate) fn write(lease: &LeaseRef, write: Write) -> (Mutation, Millis) {
     let lease =
         LeaseId { shard: lease.shard.as_str().into(), worker: lease.worker.as_str().into(), fence: lease.fence };
     (Mutation::Write(lease, write), 0)
-}
-
-pub(crate) fn cursor(cursor: &Cursor) -> service::Cursor {
-    service::Cursor { key: cursor.key[..].into(), token: cursor.token[..].into() }
-}
-
-pub(crate) fn range(range: &Range) -> service::Range {
-    service::Range { start: range.start[..].into(), end: range.end[..].into() }
-}
-
-/// The result of a successful call.
-pub(crate) trait Response {
-    fn answer(&self) -> Answer {
-        Answer::Done
-    }
-
-    fn believed_until(&self) -> Option<Moment> {
-        None
-    }
-}
-
-impl Response for () {}
-
-impl Response for Cursor {}
-
-impl Response for Grant {
-    fn answer(&self) -> Answer {
-        Answer::Granted(service::Grant {
-            shard: self.lease.shard.as_str().into(),
-            worker: self.lease.worker.as_str().into(),
-            fence: self.lease.fence,
-            granted: self.granted_ms,
-            deadline: self.deadline_ms,
-            range: range(&self.range),
-            cursor: self.cursor.as_ref().map(cursor),
-            metadata: self.metadata[..].into(),
-        })
-    }
-
-    fn believed_until(&self) -> Option<Moment> {
-        Some(self.believed_until)
-    }
-}
-
-impl Response for Renewal {
-    fn answer(&self) -> Answer {
-        Answer::Renewed { granted: self.granted_ms, deadline: self.deadline_ms }
-    }
-
-    fn believed_until(&self) -> Option<Moment> {
-        Some(self.believed_until)
-    }
-}
-
-impl Response for RunInfo {
-    fn answer(&self) -> Answer {
-        let status = Status::ALL.into_iter().find(|status| status.name() == self.status.name());
-        let counts = self.counts;
-        let counts = [counts.active, counts.parked, counts.done, counts.split, counts.cancelled];
-        Answer::Run(RunView { status: status.expect("the checker knows every status"), roots: self.roots, counts })
-    }
 }

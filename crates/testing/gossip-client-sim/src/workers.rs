@@ -7,7 +7,8 @@ use gossip_check::service::{Mutation, Root, Write};
 use gossip_client::{Client, Cursor, Grant, LeaseGuard, LeaseOptions, Options, ShardSpec};
 use tokio::time::timeout;
 
-use crate::calls::{Caller, cursor, range, write};
+use crate::answers::{cursor, range};
+use crate::calls::{Caller, write};
 use crate::environment::{
     DriftingClock, Millis, NODES, chance, duration, index, node_address, now, pick, sleep, within, worker_name,
 };

@@ -1,5 +1,6 @@
 //! The workload catalogue.
 
+mod answers;
 mod asymmetric_partition;
 mod caller;
 mod calls;

@@ -7,8 +7,9 @@ use gossip_check::history::Value;
 use gossip_check::service::Request;
 use gossip_client::{Client, Error, LogPlace, OpId, Options, Tls, with_place};
 
+use super::answers::Answered;
 use super::duplicates::{DuplicateDelay, Duplicates};
-use super::values::{Answered, log, with_answer};
+use super::values::{log, with_answer};
 use crate::clock::Clock;
 use crate::recorder::{Call, Recorder};
 use crate::rng::Stream;

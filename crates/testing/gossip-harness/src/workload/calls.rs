@@ -6,11 +6,12 @@ use gossip_check::service::{Id, LeaseId, Mutation, Request, Root, Write};
 use gossip_client::clock::Moment;
 use gossip_client::{Child, Client, Cursor, Grant, LeaseRef, OpId, ShardSpec, with_place};
 
+use super::answers::{cursor, range};
 use super::caller::{Caller, Outcome};
 use super::duplicates::DuplicateDelay;
 use super::reads::NodeAddress;
 use super::rotation::run_of;
-use super::values::{cursor, millis, range};
+use super::values::millis;
 
 /// A request that owns its data, so that it can be sent twice.
 macro_rules! request {
