@@ -1,16 +1,18 @@
 //! Checks a run. `gossip-check` judges the responses, and whether two workers relied on one shard. The other checks compare the
 //! client's documented behavior with the log and the outages.
 
+use std::collections::BTreeSet;
+
 use gossip_check::invariants::Invariant::{S1, S2, S3, S4, S5, S7};
 use gossip_check::judge::{Options, Validity, judge};
-use gossip_client::{LEASE_LOST, Lost};
+use gossip_client::{Error, LEASE_LOST, Lost};
 use gossip_core::coordination::{Answer, Op};
 
-use crate::environment::Millis;
+use crate::environment::{Millis, TICK};
 use crate::faults::Outages;
 use crate::history;
 use crate::log::{Entry, Log};
-use crate::record::{Call, DEADLINE, Hold, HoldEnd, Record, Watch};
+use crate::record::{Call, CallEnd, DEADLINE, Hold, HoldEnd, Record, Watch};
 
 /// Guarantees A1 and A3: while the cluster serves, a call gets its response and a watcher sees a change within this time.
 const PROMPT: Millis = 3_000;
@@ -29,6 +31,7 @@ fn ensure(holds: bool, what: impl FnOnce() -> String) -> Checked {
 pub(crate) fn check(record: &Record, log: &Log, outages: &[Outages]) -> Checked {
     check_history(record, log)?;
     check_reliance(record, log)?;
+    check_definite_errors(record, log)?;
     let about = |what: &dyn std::fmt::Debug, why: String| format!("{why}: {what:?}");
     let Record { calls, holds, watches } = record;
     calls.iter().try_for_each(|it| check_call(it, log, &outages[it.worker]).map_err(|why| about(it, why)))?;
@@ -67,6 +70,21 @@ fn check_reliance(record: &Record, log: &Log) -> Checked {
         let release = entries().find(|entry| matches!(entry.command.op, Op::Release { .. })).map(|entry| entry.at);
         let end = release.map_or(expiry, |release| release.min(expiry));
         ensure(hold.to <= end, || format!("S1: the shard may be free from {end} ms: {hold:?}"))?;
+    }
+    Ok(())
+}
+
+/// The checker needs an attempt that took effect. A definite error is already wrong if the client could not know that none would.
+fn check_definite_errors(record: &Record, log: &Log) -> Checked {
+    let mut seen = BTreeSet::new();
+    // A repeated call does not answer for the attempts of the first one.
+    for call in record.calls.iter().filter(|call| seen.insert(call.op_id)) {
+        let Some(CallEnd { at, outcome: Err(Error { definite: true, .. }), .. }) = call.end else { continue };
+        for attempt in log.attempts.values().filter(|attempt| attempt.op_id == call.op_id) {
+            ensure(attempt.rejected_at.is_some_and(|rejected| rejected <= at), || {
+                format!("call: its error is definite, but the attempt of {} ms was not rejected: {call:?}", attempt.at)
+            })?;
+        }
     }
     Ok(())
 }
@@ -118,6 +136,9 @@ fn check_hold(hold: &Hold, log: &Log, outages: &Outages) -> Checked {
         let served = outages.longest_service(rejected.at, hold.to);
         ensure(served <= ATTEMPT + ROUND_TRIPS, || format!("guard: it ignored a rejection at {} ms", rejected.at))?;
     }
+    // The notice is a tenth of the lease. Half of it allows for late timers.
+    let warning = hold.believed_until.saturating_sub(hold.length / 20).max(hold.from + TICK);
+    ensure(hold.to <= warning, || format!("guard: it had not warned its holder by {warning} ms"))?;
     match hold.end {
         HoldEnd::Lost(Lost::Unconfirmed | Lost::Finished) => {
             let outage = outages.span(hold.to.saturating_sub(hold.length), hold.to);

@@ -13,12 +13,13 @@ use gossip_core::coordination::{Answer, TenantQuery, View};
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
+use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
 use tonic::Status;
 
 use crate::adapter::{Changes, Job, Reply, Route};
 use crate::environment::{Millis, NODES, duration, node_address, node_name, within};
-use crate::log::{Log, Logging};
+use crate::log::{Attempt, Log, Logging};
 use crate::wire;
 
 /// As in the server, a watch fails once its node has not been ready for this long.
@@ -120,7 +121,9 @@ impl Cluster {
         let token = self.token();
         match job {
             Job::Mutate { command, wait, route, reply } => {
-                self.log.borrow_mut().received.entry(command.op_id.0).or_insert((self.now, command.clone()));
+                let (mut log, op_id) = (self.log.borrow_mut(), command.op_id.0);
+                log.received.entry(op_id).or_insert((self.now, command.clone()));
+                log.attempts.insert(token, Attempt { op_id, at: self.now, rejected_at: None });
                 let forwards = |to: &usize| route == Route::Forwarded && self.is_healthy(at) && self.is_healthy(*to);
                 let to = self.known_leader(at).filter(forwards).unwrap_or(at);
                 self.nodes[to].inputs.push(Input::Submit { token, command, wait: duration(wait) });
@@ -184,7 +187,11 @@ impl Cluster {
             other => panic!("{} reported {other:?}", node_name(at)),
         };
         if let Some(reply) = node.replies.remove(&token) {
-            self.delayed.push((self.now + self.response_delay, reply, response));
+            let due = self.now + self.response_delay;
+            if response.as_ref().is_err_and(|status| ErrorDetail::from_status(status).definite) {
+                self.log.borrow_mut().attempts.entry(token).and_modify(|attempt| attempt.rejected_at = Some(due));
+            }
+            self.delayed.push((due, reply, response));
         } else if let (Some(watch), Err(status)) = (node.watches.remove(&token), response) {
             let _ = watch.changes.send(Err(status));
         }

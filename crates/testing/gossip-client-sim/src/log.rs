@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use gossip_core::consensus::{RestoreError, StateMachine, Turn};
+use gossip_core::consensus::{RestoreError, StateMachine, Token, Turn};
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::{Answer, Command, Rejection, Stamp, State, TenantQuery, View, WaitKey};
 use gossip_core::level::Level;
@@ -26,12 +26,22 @@ pub(crate) struct Entry {
     pub(crate) took_effect: bool,
 }
 
+/// A request that reached a node.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    pub(crate) op_id: u128,
+    pub(crate) at: Millis,
+    /// When the node sent a definite error, if it did.
+    pub(crate) rejected_at: Option<Millis>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     pub(crate) now: Millis,
     pub(crate) entries: BTreeMap<u64, Entry>,
     /// The first request with each op id that reached a node, and its time.
     pub(crate) received: BTreeMap<u128, (Millis, Command)>,
+    pub(crate) attempts: BTreeMap<Token, Attempt>,
 }
 
 /// One node's state machine, which adds its entries to the shared log.

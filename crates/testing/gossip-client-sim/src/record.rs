@@ -45,6 +45,8 @@ pub(crate) struct Hold {
     pub(crate) length: Millis,
     pub(crate) from: Millis,
     pub(crate) to: Millis,
+    /// The true time until which the guard finally relied on its lease.
+    pub(crate) believed_until: Millis,
     pub(crate) end: HoldEnd,
 }
 

@@ -105,7 +105,7 @@ impl Worker {
 
     /// Works under a guard, and relies only on [`LeaseGuard::lost`] to stop in time.
     async fn hold_guard(&self, run: &str) {
-        let Caller { worker, client, record, .. } = &self.caller;
+        let Caller { worker, client, clock, record } = &self.caller;
         let (name, length) = (format!("{}-guard", worker_name(*worker)), pick(&LEASES));
         let options = LeaseOptions { wait: duration(pick(&WAITS)), ..LeaseOptions::lease(duration(length)) };
         let guard = if chance(50) {
@@ -143,7 +143,8 @@ impl Worker {
             (_, to) = futures::join!(timeout(call_timeout(), guard.give_back()), other_task);
         }
         let (run, lease) = (run.to_owned(), guard.lease().clone());
-        record.borrow_mut().holds.push(Hold { worker: *worker, run, lease, length, from, to, end });
+        let believed_until = clock.true_time(guard.believed_until());
+        record.borrow_mut().holds.push(Hold { worker: *worker, run, lease, length, from, to, believed_until, end });
     }
 
     /// Takes a lease and writes under it without a guard, even after it has expired.
