@@ -6,6 +6,7 @@
 
 mod draw;
 mod nodes;
+mod novelty;
 mod reads;
 mod rights;
 mod send;
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use self::novelty::Novelty;
 use self::tenant::Tenant;
 use self::wire::{Failed, Wire};
 use crate::coverage::Coverage;
@@ -118,6 +120,7 @@ async fn in_tenants(mut wire: Wire, mut rng: Stream) -> String {
     let mut tenants = [Tenant::new(1), Tenant::new(2)];
     let mut numbers = 3..;
     let mut abandoned = Vec::new();
+    let mut novelty = Novelty::default();
     let mut step = 0;
     loop {
         sleep(INTERVAL).await;
@@ -127,7 +130,7 @@ async fn in_tenants(mut wire: Wire, mut rng: Stream) -> String {
         let outcome = if rng.chance(25) {
             tenant.read(&mut wire, &mut rng).await
         } else {
-            let request = tenant.draw(&mut rng);
+            let request = novelty.draw(tenant, &mut rng);
             tenant.mutate(&mut wire, &mut rng, request).await.map(drop)
         };
         match outcome {

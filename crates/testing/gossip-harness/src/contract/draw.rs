@@ -2,7 +2,7 @@
 //! life. The others are any request at all.
 
 use gossip_check::service::{
-    Bytes, Id, Kind, LeaseId, Mutation, QuotaChange, Range, Request, Root, Run, Shard, Status, Write,
+    Bytes, Id, Item, Kind, LeaseId, Mutation, QuotaChange, Range, Request, Root, Run, Shard, Status, Write,
 };
 
 use super::tenant::Tenant;
@@ -103,7 +103,7 @@ impl Tenant {
     fn work(&self, rng: &mut Stream, run: &Run) -> Mutation {
         let with = |status| run.shards.iter().filter(move |(_, shard)| shard.status == status).map(|(name, _)| name);
         if run.kind == Kind::Pool && (run.shards.is_empty() || rng.chance(40)) {
-            return change_pool(rng);
+            return change_pool(rng, Some(run));
         }
         if run.shards.values().all(|shard| shard.status.is_over()) {
             return Mutation::CompleteRun;
@@ -145,7 +145,7 @@ impl Tenant {
             (5, _) => end(rng),
             (6, _) => retention(rng),
             (7, _) => self.limit(rng, run),
-            (8, _) => change_pool(rng),
+            (8, _) => change_pool(rng, run),
             (9, _) => unpark(rng, name),
             (10 | 11, Some(shard)) => {
                 let kind = *rng.pick(&[Kind::Plain, Kind::Pool]);
@@ -197,11 +197,16 @@ fn unpark(rng: &mut Stream, shard: Id) -> Mutation {
     if rng.chance(50) { Mutation::Unpark { shard } } else { Mutation::Skip { shard } }
 }
 
-fn change_pool(rng: &mut Stream) -> Mutation {
+/// Half of the changes concern an item that has an owner, which may already be leaving.
+fn change_pool(rng: &mut Stream, run: Option<&Run>) -> Mutation {
     let worker = values::worker(rng);
+    let items = match run.filter(|run| run.kind == Kind::Pool && rng.chance(50)).and_then(|run| leased(rng, run)) {
+        Some((name, shard)) => vec![Item { shard: name.clone(), bytes: shard.metadata.clone() }],
+        None => values::items(rng),
+    };
     match rng.below(8) {
-        0..=2 => Mutation::AddItems { items: values::items(rng) },
-        3 | 4 => Mutation::RemoveItems { items: values::items(rng) },
+        0..=2 => Mutation::AddItems { items },
+        3 | 4 => Mutation::RemoveItems { items },
         5 => Mutation::LeavePool { worker },
         _ => Mutation::JoinPool {
             worker,

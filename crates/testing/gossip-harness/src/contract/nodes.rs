@@ -10,7 +10,9 @@ use prost::Message;
 use tokio::time::{Instant, sleep};
 
 use super::LEVEL;
+use super::values::any;
 use super::wire::{Failed, Outcome, Wire};
+use crate::coverage;
 use crate::rng::Stream;
 use crate::workload::NodeAddress;
 
@@ -58,7 +60,7 @@ impl Observer {
         const TRANSFER: &str = "ClusterService/TransferLeader";
         let NodeAddress { name, address } = self.wire.nodes[node].clone();
         let (absent, op_id) = ("absent".to_owned(), format!("{:032x}", rng.wide()));
-        match rng.below(8) {
+        match rng.below(9) {
             0 => self.status(node).await.map(drop),
             1 => self.members(node).await,
             // Only a leader gets as far as these checks, and it is a member.
@@ -69,13 +71,15 @@ impl Observer {
             }
             3 => self.rejected(node, TRANSFER, &v1::TransferLeaderRequest { to: absent }, "BAD_CHANGE").await,
             4 => {
-                let request = v1::AddNodeRequest { node: name, address, op_id };
+                // A member's name, or a new name at a member's address.
+                let request = v1::AddNodeRequest { node: if rng.chance(50) { name } else { absent }, address, op_id };
                 self.rejected(node, "ClusterService/AddNode", &request, "BAD_CHANGE").await
             }
             5 => {
                 let request = v1::RemoveNodeRequest { node: absent, op_id };
                 self.rejected(node, "ClusterService/RemoveNode", &request, "BAD_CHANGE").await
             }
+            6 => self.undecodable(node, rng).await,
             _ => {
                 let cases = [(0, "NODE_REPLACED"), (LEVEL - 1, "LEVEL_UNKNOWN"), (u32::MAX, "BAD_CHANGE")];
                 let (level, reason) = *rng.pick(&cases);
@@ -83,6 +87,22 @@ impl Observer {
                     .await
             }
         }
+    }
+
+    /// Sends a request whose first field, the tenant, is not UTF-8.
+    async fn undecodable(&mut self, node: usize, rng: &mut Stream) -> Outcome<()> {
+        let has_tenant = |rpc: &&str| ["RunS", "ShardS", "PoolS", "LockS"].iter().any(|start| rpc.starts_with(start));
+        let rpc = any(rng, coverage::entries().filter(has_tenant)).expect("those services have RPCs");
+        self.wire.use_operator();
+        match self.wire.call::<()>(node, rpc, &vec![0xff_u8]).await {
+            Err(Failed::Rejected(error)) if error.reason == "INVALID_ARGUMENT" => self.wire.count(None),
+            Ok(()) => return Err(Failed::Wrong(format!("{rpc} accepted a request that cannot be decoded"))),
+            Err(Failed::Rejected(error)) => {
+                return Err(Failed::Wrong(format!("{rpc} must be invalid, but has {error:?}")));
+            }
+            Err(other) => return Err(other),
+        }
+        Ok(())
     }
 
     fn check(&self, rpc: &'static str, is_correct: bool, response: &impl std::fmt::Debug) -> Outcome<()> {

@@ -17,6 +17,8 @@ use crate::rng::Stream;
 const WATCH: &str = "RunService/WatchRun";
 /// How long a watch is followed after a change. Invariant A3 checks that changes arrive in time.
 const WATCH_WAIT: Duration = Duration::from_millis(200);
+/// A number that no enum of the API has.
+const UNKNOWN_VARIANT: i32 = 99;
 
 /// The response that a read must have, given the actual one.
 type Expected<R> = Result<R, Refusal>;
@@ -39,7 +41,8 @@ impl Tenant {
         let (tenant, run) = (self.name.to_string(), self.any_run(rng).to_string());
         let name = run.clone();
         let fresh = *rng.pick(&[C::Unspecified, C::Linearizable, C::AtLeast, C::Stale]);
-        let (consistency, at_least) = (fresh.into(), if fresh == C::AtLeast { self.index } else { 0 });
+        let consistency = if rng.chance(3) { UNKNOWN_VARIANT } else { fresh.into() };
+        let at_least = if fresh == C::AtLeast { self.index } else { 0 };
         let shards = || self.run(&name).into_iter().flat_map(|run| run.shards.keys());
         let shard = any(rng, shards()).filter(|_| rng.chance(90)).map_or("absent".into(), ToString::to_string);
         let rows = if rng.chance(50) { shards().count() } else { self.model.runs().count() };
@@ -52,7 +55,8 @@ impl Tenant {
             ($rpc:literal, $is_invalid:expr, $request:ident { $($fields:tt)* } -> $response:ident, $expected:expr) => {{
                 let request = v1::$request { consistency, at_least, $($fields)* };
                 let response = wire.call::<v1::$response>(node, $rpc, &request).await;
-                let read = Read { rpc: $rpc, is_stale: fresh == C::Stale, is_invalid: $is_invalid };
+                let is_invalid = $is_invalid || consistency == UNKNOWN_VARIANT;
+                let read = Read { rpc: $rpc, is_stale: fresh == C::Stale, is_invalid };
                 self.check_read(wire, read, response.map(|response| (response.read, response)), $expected)
             }};
         }
@@ -83,11 +87,11 @@ impl Tenant {
             3 | 4 => {
                 let from = if rng.chance(60) { String::new() } else { shard };
                 let only = rng.chance(30).then(|| *rng.pick(&Status::OF_SHARDS));
-                let (after, status, omit_metadata) =
-                    (from.clone(), only.map_or(0, views::shard_status), rng.chance(30));
+                let status = if rng.chance(5) { UNKNOWN_VARIANT } else { only.map_or(0, views::shard_status) };
+                let (after, omit_metadata) = (from.clone(), rng.chance(30));
                 read!(
                     "ShardService/ListShards",
-                    is_long || is_large,
+                    is_long || is_large || status == UNKNOWN_VARIANT,
                     ListShardsRequest { tenant, run, page_size, after, status, omit_metadata } -> ListShardsResponse,
                     |own, seen| {
                         let run = own.existing(&name)?;

@@ -22,11 +22,16 @@ pub(super) enum Role {
 /// What a worker may do in addition to a reader.
 const OF_WORKERS: &str = "Acquire Claim Renew Checkpoint Release Complete Park SplitReplace SplitResidual Lock JoinPool LeavePool ReportItem CompleteRun";
 
+/// Whether this RPC reads the state of tenants.
+pub(super) fn is_read(rpc: &str) -> bool {
+    ["/Get", "/List", "/Watch"].iter().any(|start| rpc.contains(start))
+}
+
 impl Role {
     /// The reason with which this RPC must fail.
     pub(super) fn denial(self, rpc: &str) -> Option<&'static str> {
         let method = rpc.rsplit('/').next().unwrap_or(rpc);
-        let is_read = ["Get", "List", "Watch"].iter().any(|start| method.starts_with(start));
+        let is_read = is_read(rpc);
         let is_allowed = match (self, method) {
             (Role::Anonymous, _) => return Some("UNAUTHENTICATED"),
             (Role::Unchecked, _) | (_, "Status" | "Members") => true,

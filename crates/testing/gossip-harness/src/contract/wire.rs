@@ -17,7 +17,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
-use super::rights::Role;
+use super::rights::{Role, is_read};
 use crate::coverage::Coverage;
 use crate::rng::Stream;
 use crate::workload::NodeAddress;
@@ -26,6 +26,8 @@ pub(super) const PIPELINE: &str = "PipelineService/Pipeline";
 
 /// Long enough for a leader without a majority to step down and say so.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// A read at a node that hangs would otherwise stop the load for most of the fault.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// For this long, a node that did not serve gets no reads.
 const AVOIDED: Duration = Duration::from_secs(3);
@@ -133,7 +135,7 @@ impl Wire {
         rpc: &'static str,
         request: &impl Message,
     ) -> Outcome<(R, Streaming<Bytes>)> {
-        let opened = in_time(open(self.channel(node).await?, rpc, request.encode_to_vec())).await;
+        let opened = in_time(rpc, open(self.channel(node).await?, rpc, request.encode_to_vec())).await;
         let (first, rest) = self.classify(node, rpc, opened)?;
         Ok((decode(first)?, rest))
     }
@@ -211,8 +213,9 @@ pub(super) fn decode<R: Message + Default>(bytes: Bytes) -> Outcome<R> {
     R::decode(bytes).map_err(|error| Failed::Wrong(format!("a response cannot be decoded: {error}")))
 }
 
-async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    timeout(CALL_TIMEOUT, call).await.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
+async fn in_time<T>(rpc: &str, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let limit = if is_read(rpc) { READ_TIMEOUT } else { CALL_TIMEOUT };
+    timeout(limit, call).await.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
 }
 
 /// On the wire, every kind of RPC can be called with one request and a stream of responses.
@@ -226,7 +229,7 @@ async fn open(channel: Channel, rpc: &str, request: Vec<u8>) -> Result<(Bytes, S
 }
 
 async fn exchange(channel: Channel, rpc: &str, request: Vec<u8>) -> Result<Bytes, Status> {
-    in_time(async {
+    in_time(rpc, async {
         let (response, mut rest) = open(channel, rpc, request).await?;
         // Otherwise the stream would be reset.
         let _ = rest.message().await;
