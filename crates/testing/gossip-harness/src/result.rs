@@ -36,11 +36,13 @@ impl From<Validity> for Status {
 pub const DIGEST: &str = "digest";
 /// The checker of the contract load.
 pub const CONTRACT: &str = "contract";
+/// The checker that repeats the run's membership changes.
+pub const MEMBERSHIP: &str = "membership";
 
 /// The result of a checker whose input is not in the history.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct CheckerResult {
-    /// [`DIGEST`] or [`CONTRACT`].
+    /// [`DIGEST`], [`CONTRACT`] or [`MEMBERSHIP`].
     pub name: String,
     /// The checker's verdict.
     pub verdict: Status,
@@ -75,7 +77,7 @@ pub struct RunResult {
     /// The command that repeats the run.
     pub reproduction: String,
     /// The ids of the violated guarantees, sorted. `L` is linearizability, and `node` a node that crashed or logged an error.
-    /// [`DIGEST`] and [`CONTRACT`] stand for their checkers' findings.
+    /// [`DIGEST`], [`CONTRACT`] and [`MEMBERSHIP`] stand for their checkers' findings.
     pub violated: Vec<String>,
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
@@ -152,7 +154,7 @@ fn violated(verdict: &Verdict) -> Vec<String> {
         ids.push("node".into());
     }
     let failed = failed_checkers(&verdict.checkers, &[]);
-    ids.extend(failed.into_iter().filter(|name| name == DIGEST || name == CONTRACT));
+    ids.extend(failed.into_iter().filter(|name| [DIGEST, CONTRACT, MEMBERSHIP].contains(&name.as_str())));
     ids.sort_unstable();
     ids.dedup();
     ids

@@ -1,5 +1,6 @@
 //! The cluster under test: its nodes, their links, and the faults that a nemesis can inject.
 
+mod changes;
 mod folders;
 mod members;
 
@@ -12,6 +13,7 @@ use anyhow::{Context, Result, bail};
 use gossip_client::{Client, Options, Tls};
 use tokio::time::sleep;
 
+use self::changes::Change;
 use self::members::Membership;
 use super::certs::Certs;
 use super::{Environment, Port, Process, Tuning, Watchdog, Wiring};
@@ -97,6 +99,8 @@ pub struct Cluster {
     plan: Plan,
     /// A client that bypasses the proxies, so that the harness's own requests do not count as effects of a fault.
     client: Client,
+    /// The membership changes that succeeded.
+    changes: Vec<Change>,
     deaths: Vec<String>,
     machine: Machine,
     /// The resource that was exhausted on the machine when a node exited.
@@ -161,6 +165,7 @@ impl Cluster {
             certs,
             plan,
             client,
+            changes: Vec::new(),
             deaths,
             machine,
             lack: None,

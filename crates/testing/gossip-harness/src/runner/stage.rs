@@ -184,6 +184,7 @@ impl<'a> Stage<'a> {
         }
         self.checkers.extend(contract.finish().await);
         if serves {
+            self.checkers.extend(self.cluster.repeat_changes().await);
             self.checkers.extend(digest::compare(&self.cluster).await);
         }
         if serves && spec.workload.restores() && !*stop.borrow() {

@@ -7,6 +7,7 @@ use gossip_client::{Client, Member};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
+use super::changes::Change;
 use crate::power_loss::Disk;
 
 /// The pause before a change is retried.
@@ -31,25 +32,32 @@ impl Cluster {
     }
 
     /// Adds or removes a node, and retries until the leader's list of members shows the change.
-    async fn change(&self, number: usize, is_wanted: bool, limit: Duration) -> Result<()> {
+    async fn change(&mut self, number: usize, is_wanted: bool, limit: Duration) -> Result<()> {
         let node = &self.nodes[number];
-        let attempt = async || -> Result<()> {
+        let attempt = async || -> Result<Option<Change>> {
             let (leader, members) = self.leader_and_members().await?;
-            match (members.iter().any(|member| member.node == node.name), is_wanted) {
-                (false, true) => drop(leader.add_node(&node.name, &node.address.to_string()).await?),
-                (true, false) => leader.remove_node(&node.name).await?,
-                _ => {}
+            if members.iter().any(|member| member.node == node.name) == is_wanted {
+                return Ok(None);
             }
-            Ok(())
+            // A new cluster ignores the op id of a change until it has raised its level.
+            let is_remembered = leader.status().await?.level > 0;
+            let change =
+                Change::make(&leader, leader.op_id(), &node.name, &node.address.to_string(), is_wanted).await?;
+            Ok(is_remembered.then_some(change))
         };
         let mut last_error = anyhow!("no response within {limit:?}");
         let retries = async {
-            while let Err(error) = attempt().await {
-                last_error = error;
+            loop {
+                match attempt().await {
+                    Ok(change) => return change,
+                    Err(error) => last_error = error,
+                }
                 sleep(RETRY).await;
             }
         };
-        timeout(limit, retries).await.map_err(|_| last_error)
+        let change = timeout(limit, retries).await.map_err(|_| last_error)?;
+        self.changes.extend(change);
+        Ok(())
     }
 
     /// Removes a node from the group, stops it and deletes its data.
@@ -86,10 +94,10 @@ impl Cluster {
             if self.nodes[number].membership == Membership::Leaving {
                 self.shrink(number, limit).await?;
             }
-            let name = &self.nodes[number].name;
+            let name = self.nodes[number].name.clone();
             self.change(number, true, limit).await.with_context(|| format!("adding {name}"))?;
             let others: Vec<String> =
-                self.nodes.iter().filter(|node| node.name != *name).map(|node| node.address.to_string()).collect();
+                self.nodes.iter().filter(|node| node.name != name).map(|node| node.address.to_string()).collect();
             let address = self.nodes[number].address.to_string();
             let arguments = self.arguments(number, &["--advertise", &address, "--join", &others.join(",")]);
             let node = &mut self.nodes[number];

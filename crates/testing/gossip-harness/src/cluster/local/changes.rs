@@ -1,0 +1,75 @@
+//! Repeats the membership changes of a run after its faults. Each must get its first response again.
+
+use gossip_client::{Client, Error, OpId, Reason};
+
+use super::Cluster;
+use crate::result::{CheckerResult, MEMBERSHIP, Status};
+
+/// The service remembers 64 changes. Those without a response are not in the harness's list.
+const REPEATED: usize = 16;
+
+/// A change that succeeded.
+#[derive(Debug)]
+pub(super) struct Change {
+    op: OpId,
+    node: String,
+    address: String,
+    /// The id of an added node. `None` for a removal.
+    id: Option<u64>,
+}
+
+impl Change {
+    /// Adds or removes a node.
+    pub(super) async fn make(client: &Client, op: OpId, node: &str, address: &str, adds: bool) -> Result<Self, Error> {
+        let id = if adds {
+            Some(client.add_node_under(op, node, address).await?)
+        } else {
+            client.remove_node_under(op, node).await.map(|()| None)?
+        };
+        Ok(Change { op, node: node.into(), address: address.into(), id })
+    }
+
+    /// Sends the change again, and then its opposite under the same op id. Returns what was wrong.
+    async fn repeat(&self, client: &Client) -> Result<Option<String>, Error> {
+        let Change { op, node, address, id } = self;
+        for (adds, expected) in [(id.is_some(), Ok(*id)), (id.is_none(), Err(Reason::OpIdConflict))] {
+            let seen = match Change::make(client, *op, node, address, adds).await {
+                Ok(again) => Ok(again.id),
+                Err(error) if matches!(error.kind(), Reason::OpIdConflict | Reason::BadChange) => Err(error.kind()),
+                Err(error) => return Err(error),
+            };
+            if seen != expected {
+                let what = if adds { "adding" } else { "removing" };
+                return Ok(Some(format!(
+                    "{what} {node} under the used op id {op} gave {seen:?}, but must give {expected:?}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Cluster {
+    /// `None` if there was no change, or if an older build may not have remembered one.
+    pub async fn repeat_changes(&self) -> Option<CheckerResult> {
+        if self.changes.is_empty() || self.plan.older.is_some() {
+            return None;
+        }
+        let changes = &self.changes[self.changes.len().saturating_sub(REPEATED)..];
+        let repeated = async || -> anyhow::Result<Option<String>> {
+            let client = self.client()?;
+            for change in changes {
+                if let Some(wrong) = change.repeat(&client).await? {
+                    return Ok(Some(wrong));
+                }
+            }
+            Ok(None)
+        };
+        let (verdict, detail) = match repeated().await {
+            Ok(None) => (Status::Pass, format!("{} changes were repeated", changes.len())),
+            Ok(Some(wrong)) => (Status::Fail, wrong),
+            Err(error) => (Status::Unknown, format!("cannot repeat the changes: {error:#}")),
+        };
+        Some(CheckerResult { name: MEMBERSHIP.into(), verdict, detail })
+    }
+}
