@@ -10,6 +10,7 @@
    [jepsen.control :as c])
   (:import
    (java.io OutputStream)
+   (java.nio.file Files LinkOption)
    (java.security DigestInputStream MessageDigest)
    (java.util HexFormat)))
 
@@ -38,21 +39,36 @@
 
 (defn- sha-256
   [file]
-  (let [digest (MessageDigest/getInstance "SHA-256")]
-    (with-open [in (DigestInputStream. (io/input-stream file) digest)]
+  (let [state (MessageDigest/getInstance "SHA-256")]
+    (with-open [in (DigestInputStream. (io/input-stream file) state)]
       (.transferTo in (OutputStream/nullOutputStream)))
-    (.formatHex (HexFormat/of) (.digest digest))))
+    (.formatHex (HexFormat/of) (.digest state))))
+
+(def ^:private digest-of-version
+  (memoize (fn [file _version] (delay (sha-256 file)))))
+
+(defn digest
+  "A file's SHA-256. It is computed again only if the file has changed."
+  [file]
+  (let [version (Files/readAttributes (.toPath (io/file file))
+                                      "unix:ino,size,ctime"
+                                      ^LinkOption/1 (make-array LinkOption 0))]
+    @(digest-of-version (str file) (into {} version))))
 
 (defn install!
   "Installs a program in `dir`, by default under its own name."
   ([file]
    (install! file (.getName (io/file file))))
   ([file name]
-   (let [cached (str cache-dir "/" name)
-         found  (sh "mkdir -p $(dirname " cached "); sha256sum " cached " || true")]
-     (when-not (str/starts-with? found (sha-256 file))
-       (c/su (c/upload (.getCanonicalPath (io/file file)) cached)))
-     (sh "install -D " cached " " (path name))
+   (let [prefix (str cache-dir "/" name ".")
+         cached (str prefix (digest file))
+         link   (str "mkdir -p $(dirname " (path name) ") && { ln -f " cached " "
+                     (path name) " || cp -f " cached " " (path name) "; }")]
+     (when-not (succeeds? :bash :-c link)
+       ;; Only a complete upload gets the name with the digest.
+       (sh "mkdir -p $(dirname " cached "); rm -f " prefix "*")
+       (c/su (c/upload (.getCanonicalPath (io/file file)) (str prefix "new")))
+       (sh "chmod 755 " prefix "new && mv " prefix "new " cached " && " link))
      nil)))
 
 (defn install-script!
