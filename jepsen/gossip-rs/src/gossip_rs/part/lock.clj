@@ -11,6 +11,7 @@
    [gossip-rs.history :as h]
    [gossip-rs.node :as node]
    [gossip-rs.part :as part]
+   [gossip-rs.random :as random]
    [gossip-rs.shared :as shared]
    [jepsen.checker :as checker]
    [jepsen.control :as c]
@@ -86,12 +87,14 @@
                                        (last ops))]))))
 
 (defn part
-  "The script injects no fault for the last update, whose element is 0."
-  [{:keys [nodes]}]
+  "The script injects no fault for the last update, whose element is 0. Its faults
+  recur with a period, so nodes in rotation could put them all on the same node."
+  [{:keys [nodes test-seed]}]
   (let [update-op (fn [element]
                     {:f     :update-set
                      :value {:element element
-                             :node    (nth nodes (mod element (count nodes)))}})]
+                             :node    (random/pick (random/rng test-seed :lock element)
+                                                   nodes)}})]
     {:threads         3
      :generator       (gen/stagger 0.1 (map update-op (iterate inc 1)))
      :final-generator (assoc-in (update-op 0) [:value :final?] true)
