@@ -16,9 +16,10 @@ x-node: &node
     - ./docker/secret:/run/gossip:ro
     # The scanners' files and results.
     - shared:/shared
+  # Each check costs the engine about 0.1 s of CPU time.
   healthcheck:
     test: ["CMD", "pgrep", "-x", "sshd"]
-    interval: 10s
+    interval: 60s
     timeout: 2s
     retries: 3
 
@@ -70,12 +71,15 @@ services:
     environment:
       # Passed on if it is set. The flag `lein -o` would replace Jepsen's exit code with 1.
       LEIN_OFFLINE:
+      # See docker/compose.
+      GOSSIP_CLUSTER: ${GOSSIP_CLUSTER:-1}
+      GOSSIP_NET: ${GOSSIP_NET:-10.57.0}
     ports:
       - "127.0.0.1:${GOSSIP_WEB_PORT:-8080}:8080"
     networks: { jepsen: { ipv4_address: "${GOSSIP_NET:-10.57.0}.10" } }
     healthcheck:
       test: ["CMD", "test", "-f", "/root/.ssh/id_ed25519"]
-      interval: 10s
+      interval: 60s
       timeout: 2s
       retries: 3
 

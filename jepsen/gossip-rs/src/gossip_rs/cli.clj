@@ -4,6 +4,7 @@
    [clojure.tools.logging :refer [fatal]]
    [gossip-rs.certs :as certs]
    [gossip-rs.checker.nodes :as nodes]
+   [gossip-rs.containers :as containers]
    [gossip-rs.core :as core]
    [gossip-rs.error :as error]
    [gossip-rs.remote :as remote]
@@ -15,6 +16,9 @@
    [jepsen.cli :as cli]
    [jepsen.core :as jepsen]
    [jepsen.store :as store]))
+
+(alter-var-root #'store/base-dir
+                (constantly (containers/store-folder (System/getenv "GOSSIP_CLUSTER"))))
 
 (defn- print-report
   "Returns the verdict."

@@ -13,6 +13,14 @@
   "The SSH key that the control container creates when it first starts."
   (str (io/file programs/repo "docker/secret/id_ed25519")))
 
+(defn store-folder
+  "The folder for the runs on a cluster, given its GOSSIP_CLUSTER. Clusters cannot
+  share one, because Jepsen replaces the links in it without a lock."
+  [cluster]
+  (if (contains? #{nil "" "1"} cluster)
+    "store"
+    (str "store-" cluster)))
+
 (defn parse-network
   "The value of GOSSIP_NET in the text of a `.env` file."
   [text]

@@ -12,6 +12,7 @@
 (def commands
   {"test"     "Run one workload under one nemesis, and check the history."
    "test-all" "Run every workload under every nemesis, or those that are named."
+   "batch"    "Run the commands on standard input, one on each line, in one JVM."
    "analyze"  "Check a stored run again. It needs no nodes."
    "serve"    "Show the stored runs in a browser."})
 
@@ -129,12 +130,19 @@
               "Also write result.json here, with the run's folder"]])
 
     "test-all"
-    (concat [["-w" "--workload NAME" "Run only this workload"]
+    (concat [["-w" "--workload NAME" "Run only this workload; may be repeated"
+              :multi true
+              :update-fn (fnil conj [])]
              [nil "--nemesis NAME"
-              "Use only this nemesis, or this list: kill,partition"]]
+              "Use only this nemesis, or this list: kill,partition; may be repeated"
+              :multi true
+              :update-fn (fnil conj [])]]
             load-flags
             fault-flags
             node-flags)
+
+    "batch"
+    []
 
     "analyze"
     [["-t" "--test WHICH"

@@ -85,19 +85,27 @@
 
 ;; Plans
 
+(defn- as-list
+  "`test` takes one workload and one nemesis, and `test-all` takes several."
+  [names]
+  (if (string? names)
+    [names]
+    (seq (distinct names))))
+
 (defn- workloads
   [{:keys [workload]}]
-  (cond
-    (nil? workload)                     (workload/names)
-    (some #{workload} (workload/names)) [workload]
-    :else (usage-error! "--workload " workload ": no such workload. Choose from: "
-                        (str/join ", " (workload/names)))))
+  (when-let [unknown (first (remove (set (workload/names)) (as-list workload)))]
+    (usage-error! "--workload " unknown ": no such workload. Choose from: "
+                  (str/join ", " (workload/names))))
+  (or (as-list workload) (workload/names)))
 
 (defn- nemeses
+  "nil stands for the workload's default."
   [command {:keys [nemesis]}]
-  (if (or nemesis (= "test" command))
-    [nemesis]
-    (map :name (remove :needs-old-bin? (:nemeses (verify/catalog))))))
+  (or (as-list nemesis)
+      (if (= "test" command)
+        [nil]
+        (map :name (remove :needs-old-bin? (:nemeses (verify/catalog)))))))
 
 (def ^:private max-operations
   "A run has at most 10,000 root shards. Beyond this, their histories would get too
@@ -118,8 +126,8 @@
       e)))
 
 (defn- plans
-  "A lazy sequence. It omits the nemeses that these nodes cannot have, unless that
-  leaves none."
+  "A lazy sequence. Unless the nemeses are named, it omits those that these nodes
+  cannot have."
   [command {:keys [test-seed test-count], :as options}]
   (let [pairs    (for [workload (workloads options)
                        nemesis  (nemeses command options)]
@@ -127,6 +135,10 @@
         attempts (map #(try-plan (merge options %1 {:test-seed %2}))
                       (apply concat (repeat test-count pairs))
                       (random/seeds (or test-seed (rand-int Integer/MAX_VALUE))))]
+    ;; Refuses a named nemesis before the first run.
+    (doseq [attempt (take (count (as-list (:nemesis options))) attempts)
+            :when   (not (map? attempt))]
+      (throw attempt))
     (or (seq (if (= "test" command)
                (map #(if (map? %) % (throw %)) attempts)
                (filter map? attempts)))

@@ -4,6 +4,7 @@
   The codes are those of jepsen.cli. Its commands are not used, because its
   test-all lets an unknown run hide a violation, and its analyze exits with 0."
   (:require
+   [clojure.set :as set]
    [clojure.string :as str]))
 
 (def ^:private exit-codes
@@ -33,6 +34,11 @@
       (contains? present :crashed) :crashed
       (= #{true} present)          true
       :else                        :unknown)))
+
+(defn worst-exit-code
+  "The exit code of several commands. Bad arguments count as a crash."
+  [codes]
+  (exit-code (worst (map (set/map-invert exit-codes) codes))))
 
 (defn summary
   "Lists runs, which are given as [plan verdict], and counts their verdicts."

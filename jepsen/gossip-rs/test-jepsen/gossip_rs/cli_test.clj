@@ -7,6 +7,7 @@
    [gossip-rs.cli :as cli]
    [gossip-rs.containers :as containers]
    [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.main :as main]
    [gossip-rs.options :as options]
    [gossip-rs.plan :as plan]
    [gossip-rs.programs :as programs]
@@ -56,6 +57,23 @@
   (is (= (workload/names) (map :workload (:plans (prepare "test-all --nemesis kill")))))
   (is (every? (set (workload/names)) (map :name (:workloads (verify/catalog))))
       "this tier has every workload of the local tier"))
+
+(deftest test-all-uses-every-value-of-a-repeated-flag
+  (is (= [["lock" "none"] ["lock" "clock-skew"] ["rebalance" "none"] ["rebalance" "clock-skew"]]
+         (->> "test-all -w lock -w rebalance -w lock --nemesis none --nemesis clock-skew"
+              prepare
+              :plans
+              (map (juxt :workload :nemesis)))))
+  (is (re-find #"--workload nonsense" (prepare "test-all -w lock -w nonsense")))
+  (is (re-find #"nonsense" (prepare "test-all --nemesis none --nemesis nonsense"))))
+
+(deftest a-batch-continues-after-a-bad-line
+  (let [code   (atom nil)
+        output (with-in-str "test --time-limit 0\nanalyze --help\n"
+                 (with-out-str (reset! code (main/run ["batch"]))))]
+    (is (= ["batch: ready" "batch: exit 254" "batch: exit 0"]
+           (re-seq #"(?m)^batch: .*" output)))
+    (is (= 255 @code))))
 
 (deftest a-bad-argument-is-named
   (are [line message] (re-find message (str (prepare line)))

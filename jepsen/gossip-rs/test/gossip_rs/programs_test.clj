@@ -18,6 +18,9 @@
         (is (= (io/file folder "checkout/bin") (programs/find-dir "bin" (str folder))))
         (is (= (io/file "/opt/bin") (programs/find-dir "/opt/bin" (str folder))))))))
 
+(deftest each-cluster-has-its-own-store
+  (is (= ["store" "store" "store-2"] (map containers/store-folder [nil "1" "2"]))))
+
 (deftest containers-are-found-by-their-network
   (is (= "10.57.0.13" (containers/container "n3" "10.57.0" ["10.57.0.1"])))
   (is (nil? (containers/container "n3" "10.57.0" ["192.0.2.1"])))
