@@ -1,11 +1,18 @@
 //! Executes one Jepsen run, and repeats it while its verdict is unknown.
 
-use std::fs;
-use std::path::Path;
+mod batch;
+mod clusters;
 
-use anyhow::{Context, Result};
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
 use gossip_harness::result::{RunResult, Status};
 
+use self::batch::{Batch, Lost};
+pub(crate) use self::clusters::Clusters;
 use crate::process::{self, Exit};
 use crate::rows;
 use crate::settings::number;
@@ -16,6 +23,11 @@ pub(crate) const PROGRAM: &str = "jepsen/gossip-rs/bin/run";
 const PROJECT: &str = "jepsen/gossip-rs";
 /// The checkout's root, relative to Jepsen's working directory.
 pub(crate) const ROOT: &str = "../../";
+/// The variable that selects a cluster of containers, for the scripts.
+const CLUSTER_VARIABLE: &str = "GOSSIP_CLUSTER";
+
+/// Clusters start one at a time, because the first start builds the images and creates the SSH key for all.
+static STARTING: Mutex<()> = Mutex::new(());
 
 /// The outcome of one Jepsen run.
 #[derive(Debug)]
@@ -30,14 +42,17 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    pub(crate) fn without_result(note: String) -> Outcome {
+    fn without_result(note: String) -> Outcome {
         Outcome { status: Status::Unknown, result: None, notes: vec![note], is_repeatable: false }
     }
 }
 
-/// Runs Jepsen with a timeout.
+/// Runs Jepsen on one cluster, with a timeout.
 #[derive(Debug)]
 pub(crate) struct Runner {
+    cluster: u64,
+    /// The JVM that is ready for the next run.
+    batch: Option<Batch>,
     /// Seconds that a run may take in addition to its load, for setup, recovery and the checkers.
     margin: u64,
     /// Seconds allowed for the script to stop the run in the container, before the script is killed.
@@ -45,13 +60,18 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    pub(crate) fn from_environment() -> Result<Runner> {
-        Ok(Runner { margin: number("JEPSEN_MARGIN", 900)?, grace: number("JEPSEN_GRACE", 60)? })
+    fn from_environment(cluster: u64) -> Result<Runner> {
+        Ok(Runner { cluster, batch: None, margin: number("JEPSEN_MARGIN", 900)?, grace: number("JEPSEN_GRACE", 60)? })
     }
 
     /// Keeps the log as `out/name.log` and the run's folder as `out/name`. Those of earlier attempts have the suffixes `.first`
     /// and `.second`.
-    pub(crate) fn run(&self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Result<Outcome> {
+    pub(crate) fn run(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Outcome {
+        self.try_repeatedly(out, name, seconds, options)
+            .unwrap_or_else(|error| Outcome::without_result(format!("{error:#}")))
+    }
+
+    fn try_repeatedly(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Result<Outcome> {
         const SUFFIXES: [&str; rows::MAX_REPEATS] = [".first", ".second"];
         let log = out.join(format!("{name}.log"));
         let folder = out.join(name);
@@ -74,42 +94,35 @@ impl Runner {
         Ok(outcome)
     }
 
-    fn try_once(&self, log: &Path, folder: &Path, seconds: u64, options: &[String]) -> Result<Outcome> {
+    fn try_once(&mut self, log: &Path, folder: &Path, seconds: u64, options: &[String]) -> Result<Outcome> {
         let project = Path::new(PROJECT);
         // The file is inside the checkout, where the control container can write it.
-        let result_file = format!("store/result-{}.json", std::process::id());
+        let result_file = format!("store/result-{}-{}.json", std::process::id(), self.cluster);
         let result_path = project.join(&result_file);
         process::create_folder(&project.join("store"))?;
         process::remove(&result_path)?;
         process::remove(folder)?;
 
         let within = seconds + self.margin;
-        let log_file = process::create(log)?;
-        // Runs in the foreground, so that Ctrl-C reaches the program.
-        let ended = process::command("timeout")
-            .args(["--foreground", &format!("--kill-after={}", self.grace), &(within + self.grace).to_string()])
-            .args([PROGRAM, "test"])
-            .args(options)
-            .args(["--result-file", &result_file])
-            .env("JEPSEN_WITHIN", within.to_string())
-            .stdout(log_file.try_clone()?)
-            .stderr(log_file)
-            .status();
-        let exit = Exit(ended.context("starting timeout")?.code());
+        let command = format!("test {} --result-file {result_file}", options.join(" "));
+        // The exit code of a whole batch says nothing about its unfinished run.
+        let (exit, cause) = match self.execute(&command, &mut process::create(log)?, Duration::from_secs(within))? {
+            Ok(exit) => (exit, exit.to_string()),
+            Err(Lost::Ended(exit)) => (Exit(None), format!("the JVM ended early ({exit})")),
+            Err(Lost::TimedOut) => (Exit(None), format!("the run did not finish within {within} s")),
+        };
 
         let result = process::read_result::<RunResult>(&result_path).ok();
         // The next attempt checks that the file is gone.
         let _ = process::remove(&result_path);
         let Some(result) = result else {
             // Leiningen exits with 1 if it cannot start, so an exit code alone does not prove a violation.
-            let cause = match exit.0 {
-                Some(124 | 137) => format!("the run did not finish within {within} s"),
-                _ => exit.to_string(),
-            };
             return Ok(Outcome::without_result(format!("no result, {cause}; see {}", log.display())));
         };
         let mut notes = vec![rows::reason(&result)];
-        if exit.status() != result.verdict {
+        if exit.0.is_none() {
+            notes.push(cause);
+        } else if exit.status() != result.verdict {
             notes.push(format!("{exit} does not match the result"));
         }
         if let Some(Err(error)) = result.folder.as_ref().map(|from| process::copy_folder(&project.join(from), folder)) {
@@ -121,5 +134,28 @@ impl Runner {
         let is_repeatable =
             status == Status::Unknown && result.violated.is_empty() && (has_finished || result.retryable);
         Ok(Outcome { status, result: Some(result), notes, is_repeatable })
+    }
+
+    /// Executes a command in the cluster's JVM, which it starts if necessary.
+    fn execute(&mut self, command: &str, log: &mut File, within: Duration) -> Result<Result<Exit, Lost>> {
+        let mut batch = match self.batch.take() {
+            Some(batch) => batch,
+            None => {
+                let _starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
+                // A JVM that starts after Ctrl-C would not get that signal.
+                ensure!(!process::is_interrupted(), "interrupted by a signal");
+                let mut batch = Batch::start(self.cluster, Duration::from_secs(self.grace))?;
+                if let Err(lost) = batch.await_ready(log, within) {
+                    return Ok(Err(lost));
+                }
+                batch
+            }
+        };
+        let ended = batch.execute(command, log, within);
+        // A run that crashed or had a checker time out may have left threads behind, so its JVM is not used again.
+        if ended.is_ok_and(|exit| exit.status() != Status::Unknown) {
+            self.batch = Some(batch);
+        }
+        Ok(ended)
     }
 }

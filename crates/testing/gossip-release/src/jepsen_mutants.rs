@@ -3,7 +3,7 @@
 //! A bug is caught by a run that violates a guarantee which the bug is known to break. Each pair of workload and nemesis first has
 //! a control run without a bug. If the control does not pass, a failure with a bug proves nothing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -11,10 +11,10 @@ use anyhow::{Context, Result, ensure};
 use gossip_check::report::stdout;
 use gossip_harness::mutants::{NO_USEFUL_SEED, Planted};
 use gossip_harness::result::Status;
-use gossip_harness::schedule::{Planner, Shape};
+use gossip_harness::schedule::{Nemesis, Planner, Shape};
 use serde::{Deserialize, Serialize};
 
-use crate::jepsen::{self, Outcome, Runner};
+use crate::jepsen::{self, Clusters, Outcome, Runner};
 use crate::plan::{self, Run};
 use crate::process;
 use crate::rows::Verdict;
@@ -115,7 +115,6 @@ pub(crate) struct Searcher {
     /// Some bugs appear only if a particular node becomes the leader, so each gets several seeds.
     tries: u64,
     seconds: u64,
-    runner: Runner,
     /// The folder for the table, the result file and each run.
     pub(crate) out: PathBuf,
 }
@@ -129,13 +128,13 @@ impl Searcher {
             bugs: plan::jepsen_mutants().filter(is_wanted).collect(),
             tries: settings::number("JEPSEN_MUTANT_TRIES", 4)?,
             seconds: settings::number("JEPSEN_MUTANT_SECONDS", 30)?,
-            runner: Runner::from_environment()?,
             // A search for only some bugs must not overwrite the table for all bugs.
             out: if names.is_empty() { "target/jepsen-mutants" } else { "target/jepsen-mutants-some" }.into(),
         })
     }
 
     pub(crate) fn run(&self) -> Result<Searches> {
+        let mut clusters = Clusters::from_environment()?;
         process::remove(&self.out)?;
         process::create_folder(&self.out)?;
         let built = process::command("tools/build-mutants").status().context("starting tools/build-mutants")?;
@@ -143,44 +142,42 @@ impl Searcher {
         stdout::text(format_args!("master seed {}\n{HEADER}", self.master_seed));
 
         let mut searches = Searches { planned: self.bugs.len(), mutants: Vec::new() };
+        let has_seeds = |bug: &Planted| !self.seeds(bug.name, bug).is_empty();
+        let mut keys = HashSet::new();
+        let first_of_each_key = self.bugs.iter().filter(|bug| has_seeds(bug) && keys.insert(self.control_key(bug)));
         let mut controls = HashMap::new();
-        for bug in self.bugs.iter().take_while(|_| !process::is_interrupted()) {
-            if self.seeds(bug.name, bug).is_empty() {
-                self.record(&mut searches, Search { reason: NO_USEFUL_SEED.into(), ..undecided(bug.name, bug) })?;
-                continue;
+        clusters.run(
+            first_of_each_key.collect(),
+            |runner, bug| (self.control_key(bug), self.control(runner, bug)),
+            |(key, control)| {
+                controls.insert(key, control.verdict);
+                self.record(&mut searches, control)
+            },
+        )?;
+
+        let unproven = |bug: &Planted, reason: String| Search { reason, ..undecided(bug.name, bug) };
+        let search = |runner: &mut Runner, bug: &Planted| match controls.get(&self.control_key(bug)) {
+            Some(Status::Pass) if has_seeds(bug) => self.search(runner, bug),
+            Some(&control) if has_seeds(bug) => {
+                unproven(bug, format!("the control run without a bug is {}", Verdict::Test(control).word()))
             }
-            let pair = (bug.workload.name(), bug.nemesis, self.run_of(bug).seconds, bug.interval);
-            let control = match controls.get(&pair) {
-                Some(&status) => status,
-                None => self.record(&mut searches, self.control(bug))?,
-            };
-            controls.insert(pair, control);
-            let search = if control == Status::Pass {
-                self.search(bug)
-            } else {
-                Search {
-                    reason: format!("the control run without a bug is {}", Verdict::Test(control).word()),
-                    ..undecided(bug.name, bug)
-                }
-            };
-            self.record(&mut searches, search)?;
-        }
+            _ => unproven(bug, NO_USEFUL_SEED.into()),
+        };
+        clusters.run(self.bugs.clone(), search, |search| self.record(&mut searches, search))?;
         Ok(searches)
     }
 
-    fn record(&self, searches: &mut Searches, search: Search) -> Result<Status> {
-        let verdict = search.verdict;
+    fn record(&self, searches: &mut Searches, search: Search) -> Result<()> {
         stdout::text(search.table_row());
         searches.mutants.push(search);
         process::write(&self.out.join("table.md"), &searches.table())?;
-        process::write(&self.out.join("result.json"), &serde_json::to_string_pretty(searches)?)?;
-        Ok(verdict)
+        process::write(&self.out.join("result.json"), &serde_json::to_string_pretty(searches)?)
     }
 
     /// Runs the control, without a bug. Tries seeds until one has a verdict.
-    fn control(&self, bug: &Planted) -> Search {
+    fn control(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = undecided(CONTROL, bug);
-        for outcome in self.tries(CONTROL, bug) {
+        for outcome in self.tries(runner, CONTROL, bug) {
             let status = search.note(outcome);
             if status != Status::Unknown {
                 return Search { verdict: status, ..search };
@@ -190,10 +187,10 @@ impl Searcher {
     }
 
     /// Tries seeds until one catches the bug. The bug counts as missed only if some run had a verdict.
-    fn search(&self, bug: &Planted) -> Search {
+    fn search(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = undecided(bug.name, bug);
         let mut decided = false;
-        for outcome in self.tries(bug.name, bug) {
+        for outcome in self.tries(runner, bug.name, bug) {
             let status = search.note(outcome);
             if status == Status::Fail && search.violated.iter().any(|id| bug.violates.contains(&id.as_str())) {
                 return Search { verdict: Status::Pass, ..search };
@@ -201,6 +198,11 @@ impl Searcher {
             decided |= status != Status::Unknown;
         }
         if decided && !process::is_interrupted() { Search { verdict: Status::Fail, ..search } } else { search }
+    }
+
+    /// Bugs with the same key share a control run.
+    fn control_key(&self, bug: &Planted) -> (&'static str, Nemesis, u64, Option<u64>) {
+        (bug.workload.name(), bug.nemesis, self.run_of(bug).seconds, bug.interval)
     }
 
     fn run_of(&self, bug: &Planted) -> Run {
@@ -224,8 +226,10 @@ impl Searcher {
     }
 
     /// A lazy iterator that executes one run for each item consumed.
-    fn tries<'a>(&'a self, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
+    fn tries<'a>(&'a self, runner: &'a mut Runner, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
         let (run, interval) = (self.run_of(bug), bug.interval);
+        // Controls that differ only in their length or interval have the same seeds, and may run at the same time.
+        let prefix = if name == CONTROL { format!("{CONTROL}-for-{}", bug.name) } else { name.into() };
         self.seeds(name, bug).into_iter().take_while(|_| !process::is_interrupted()).map(move |seed| {
             let started = Instant::now();
             let worker = format!("{}target/mutants/release/gossip-worker", jepsen::ROOT);
@@ -235,11 +239,8 @@ impl Searcher {
             if name != CONTROL {
                 options.extend(["--mutant", name].map(str::to_owned));
             }
-            let file_name = format!("{name}-{}-{}-{seed}", run.workload, run.nemesis);
-            let outcome = self
-                .runner
-                .run(&self.out, &file_name, run.seconds, &options)
-                .unwrap_or_else(|error| Outcome::without_result(format!("{error:#}")));
+            let file_name = format!("{prefix}-{}-{}-{seed}", run.workload, run.nemesis);
+            let outcome = runner.run(&self.out, &file_name, run.seconds, &options);
             Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }
         })
     }

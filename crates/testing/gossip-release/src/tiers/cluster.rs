@@ -1,14 +1,15 @@
 //! The tiers `local` and `jepsen`: workloads under nemeses, a run with TLS, and an upgrade from the last release.
 
+use std::cmp::Reverse;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
-use gossip_check::report::stdout;
 use gossip_harness::result::{RunResult, Status};
 use serde::Deserialize;
 
 use super::record::{Record, missing_runs};
-use crate::jepsen::{self, Runner};
+use crate::jepsen::{self, Clusters, Runner};
 use crate::plan::{self, Run};
 use crate::process::{self, Exit};
 use crate::rows::{self, Row, Verdict};
@@ -62,8 +63,10 @@ pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
             nemeses: run.nemesis.clone(),
             options: run.other_options(""),
         };
-        record
-            .step(&name, |record| if prepare(record, Tier::Local, run)? { run_batch(record, batch) } else { Ok(()) })?;
+        record.step(&name, |record| match prepare(record, Tier::Local, run)? {
+            Ok(()) => run_batch(record, batch),
+            Err(row) => record.add(row),
+        })?;
     }
     Ok(())
 }
@@ -136,20 +139,18 @@ fn local_row(run: SummaryRun) -> Row {
     }
 }
 
-/// Builds the last release if the run needs it. If that fails, the run is recorded with an unknown verdict and this returns
-/// false.
-fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
+/// Builds the last release if the run needs it. If that fails, it returns the run's row, with an unknown verdict.
+fn prepare(record: &Record<'_>, tier: Tier, run: &Run) -> Result<Result<(), Row>> {
     if !run.is_upgrade() {
-        return Ok(true);
+        return Ok(Ok(()));
     }
     let log = "build-released.log";
     let exit = process::run_logged(process::command("tools/build-released"), &record.new_path(log)?)?;
     if exit.status() == Status::Pass {
-        return Ok(true);
+        return Ok(Ok(()));
     }
     let note = format!("the last release was not built, {exit}; see {log}");
-    record.add(Row { nemesis: run.nemesis.clone(), ..Row::unknown(tier, &run.workload, note) })?;
-    Ok(false)
+    Ok(Err(Row { nemesis: run.nemesis.clone(), ..Row::unknown(tier, &run.workload, note) }))
 }
 
 /// This machine's share of the Jepsen runs. Runs are assigned round-robin, so no share gets all runs of a slow
@@ -169,37 +170,39 @@ fn jepsen_runs(settings: &Settings) -> impl Iterator<Item = Run> {
     runs.into_iter().skip(selection.part.number - 1).step_by(selection.part.count)
 }
 
-/// Starts each run separately, so that it can be retried on its own.
+/// Each run is a step, so that it can be repeated and resumed on its own.
 pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
     let settings = record.settings;
-    let runner = Runner::from_environment()?;
+    let mut clusters = Clusters::from_environment()?;
     let out = settings.out.join("jepsen");
     process::create_folder(&out)?;
-    let runs = jepsen_runs(settings).map(|run| (format!("jepsen-{}", run.key().join("-")), run));
-    record.steps(runs.collect(), |record, run| {
-        if !prepare(record, Tier::Jepsen, &run)? {
-            return Ok(());
-        }
-        let started = Instant::now();
-        let key = run.key();
-        let seed = plan::seed_for(&settings.master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
-        let mut options = run.options(jepsen::ROOT);
-        options.extend(["--test-seed".into(), seed.to_string()]);
-        let outcome = runner.run(&out, &key.join("-"), run.seconds, &options)?;
-        let row = Row {
-            nemesis: run.nemesis,
-            nodes: run.nodes.to_string(),
-            seed: seed.to_string(),
-            seconds: Some(started.elapsed().as_secs()),
-            checks: outcome.result.as_ref().map(rows::check_counts).unwrap_or_default(),
-            command: format!("{} test {}", jepsen::PROGRAM, options.join(" ")),
-            ..Row::new(Tier::Jepsen, &run.workload, Verdict::Test(outcome.status), outcome.notes.join("; "))
-        };
-        let [workload, nemesis, nodes, seed, verdict, seconds, ..] = row.cells();
-        stdout::line(format_args!(
-            "{verdict:8} {workload:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {}",
-            row.note
-        ));
-        record.add(row)
+    // The build comes before all runs, because it would starve them.
+    let step =
+        |run: Run| Ok((format!("jepsen-{}", run.key().join("-")), prepare(record, Tier::Jepsen, &run)?.map(|()| run)));
+    let mut runs: Vec<Run> = jepsen_runs(settings).collect();
+    // A long run at the end would leave the other clusters idle.
+    runs.sort_by_key(|run| Reverse(run.seconds));
+    let steps = runs.into_iter().map(step).collect::<Result<_>>()?;
+    record.steps_on(&mut clusters, steps, |runner, prepared| match prepared {
+        Ok(run) => jepsen_row(runner, &out, &settings.master_seed, run),
+        Err(row) => row,
     })
+}
+
+fn jepsen_row(runner: &mut Runner, out: &Path, master_seed: &str, run: Run) -> Row {
+    let started = Instant::now();
+    let key = run.key();
+    let seed = plan::seed_for(master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
+    let mut options = run.options(jepsen::ROOT);
+    options.extend(["--test-seed".into(), seed.to_string()]);
+    let outcome = runner.run(out, &key.join("-"), run.seconds, &options);
+    Row {
+        nemesis: run.nemesis,
+        nodes: run.nodes.to_string(),
+        seed: seed.to_string(),
+        seconds: Some(started.elapsed().as_secs()),
+        checks: outcome.result.as_ref().map(rows::check_counts).unwrap_or_default(),
+        command: format!("{} test {}", jepsen::PROGRAM, options.join(" ")),
+        ..Row::new(Tier::Jepsen, &run.workload, Verdict::Test(outcome.status), outcome.notes.join("; "))
+    }
 }

@@ -10,6 +10,7 @@ use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
 use crate::environment::{self, Facts};
+use crate::jepsen::{Clusters, Runner};
 use crate::process::{self, Exit};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Settings, Tier};
@@ -60,6 +61,11 @@ impl<'a> Record<'a> {
             return Ok(());
         }
         run(self)?;
+        self.end_step(name)
+    }
+
+    /// A step that ends after a signal may have been cut short, so it does not count as finished.
+    fn end_step(&mut self, name: &str) -> Result<()> {
         if !process::is_interrupted() {
             self.steps.push((self.rows.len(), name.into()));
         }
@@ -72,16 +78,40 @@ impl<'a> Record<'a> {
         mut steps: Vec<(String, T)>,
         run: impl Fn(&mut Self, T) -> Result<()>,
     ) -> Result<()> {
-        let total = steps.len();
-        steps.retain(|(name, _)| !self.has_finished(name));
-        let (started, count) = (Instant::now(), steps.len());
-        for ((name, step), done) in steps.into_iter().zip(1..).take_while(|_| !process::is_interrupted()) {
+        let mut progress = self.remove_finished(&mut steps);
+        for (name, step) in steps.into_iter().take_while(|_| !process::is_interrupted()) {
             self.step(&name, |record| run(record, step))?;
-            let minutes = (started.elapsed().as_secs_f64() / 60.0 * (count - done) as f64 / done as f64).ceil();
-            let left = humantime::format_duration(Duration::from_secs(minutes as u64 * 60));
-            stdout::line(format_args!("step {} of {total}; this tier needs about {left} more", total - count + done));
+            progress.advance();
         }
         Ok(())
+    }
+
+    /// Like [`Record::steps`], for steps that each need a cluster and give one row. They run concurrently.
+    pub(super) fn steps_on<T: Send>(
+        &mut self,
+        clusters: &mut Clusters,
+        mut steps: Vec<(String, T)>,
+        run: impl Fn(&mut Runner, T) -> Row + Sync,
+    ) -> Result<()> {
+        let mut progress = self.remove_finished(&mut steps);
+        let finish = |(name, row): (String, Row)| {
+            let [what, nemesis, nodes, seed, verdict, seconds, ..] = row.cells();
+            let note = row.note.clone();
+            self.add(row)?;
+            self.end_step(&name)?;
+            stdout::line(format_args!(
+                "{verdict:8} {what:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {note}"
+            ));
+            progress.advance();
+            Ok(())
+        };
+        clusters.run(steps, |runner, (name, step)| (name, run(runner, step)), finish)
+    }
+
+    fn remove_finished<T>(&self, steps: &mut Vec<(String, T)>) -> Progress {
+        let total = steps.len();
+        steps.retain(|(name, _)| !self.has_finished(name));
+        Progress { started: Instant::now(), total, left: steps.len(), done: 0 }
     }
 
     pub(crate) fn rows(&self) -> &[Row] {
@@ -144,6 +174,27 @@ impl<'a> Record<'a> {
         process::write(&out.join(STEPS_FILE), &steps)?;
         process::write(&out.join(environment::FILE), &self.facts.to_tsv())?;
         process::write(&out.join("summary.md"), &self.summary())
+    }
+}
+
+/// Estimates the time that a tier's remaining steps need.
+struct Progress {
+    started: Instant,
+    total: usize,
+    left: usize,
+    /// The steps that have ended since `started`.
+    done: usize,
+}
+
+impl Progress {
+    fn advance(&mut self) {
+        (self.left, self.done) = (self.left - 1, self.done + 1);
+        let Progress { started, total, left, done } = *self;
+        if !process::is_interrupted() {
+            let minutes = (started.elapsed().as_secs_f64() / 60.0 * left as f64 / done as f64).ceil();
+            let time = humantime::format_duration(Duration::from_secs(minutes as u64 * 60));
+            stdout::line(format_args!("step {} of {total}; this tier needs about {time} more", total - left));
+        }
     }
 }
 

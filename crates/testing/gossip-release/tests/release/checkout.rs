@@ -72,6 +72,8 @@ impl Checkout {
             .current_dir(self.root.path())
             .env_clear()
             .envs([("PATH", &*path), ("NIGHTLY_SEED", "7"), ("NIGHTLY_OUT", "out"), ("JEPSEN_MUTANT_SEED", "7")])
+            // Most tests depend on the order of the runs.
+            .env("JEPSEN_CLUSTERS", "1")
             .stdin(Stdio::null())
             .output()
             .expect("bash runs");

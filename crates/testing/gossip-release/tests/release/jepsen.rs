@@ -92,7 +92,7 @@ fn a_run_without_a_readable_result_is_unknown_and_not_retried() {
 #[test]
 fn a_run_that_hangs_times_out_and_the_next_one_runs() {
     let checkout = checkout();
-    prepare(&checkout, "crash-recovery.membership.", &["exec sleep 300".into()]);
+    prepare(&checkout, "crash-recovery.membership.", &["while kill -0 $$; do sleep 0.1; done".into()]);
     checkout.expect(2, &format!("JEPSEN_MARGIN=1 JEPSEN_GRACE=1 NIGHTLY_TIME_LIMIT=1 {THREE_RUNS}"));
     checkout.assert_row("*|membership|*|unknown|#|-|no result, the run did not finish within 2 s*");
     checkout.assert_row("*|combined|*");
@@ -179,6 +179,7 @@ fn bad_arguments_exit_with_254_and_a_failed_build_with_255() {
         ("NIGHTLY_SEED=-1 tools/nightly simulation", "NIGHTLY_SEED=-1: must be"),
         ("tools/jepsen-mutants fourth", "no mutant is named fourth"),
         ("JEPSEN_MUTANT_TRIES=0 tools/jepsen-mutants", "JEPSEN_MUTANT_TRIES=0: must be"),
+        ("JEPSEN_CLUSTERS=10 tools/jepsen-mutants", "JEPSEN_CLUSTERS=10: must be at most 9"),
         ("tools/signoff ''", "make signoff VERSION="),
         ("tools/signoff ../1", "make signoff VERSION="),
         ("tools/signoff 1 --from", "--from"),

@@ -4,23 +4,33 @@ use gossip_harness::result::{RunResult, Status};
 
 use crate::checkout::Checkout;
 
-/// Runs the next prepared script for `WORKLOAD.NEMESIS.MUTANT`, and logs its arguments in `calls`.
+/// Runs the next prepared script for `WORKLOAD.NEMESIS.MUTANT`, and logs its arguments in `calls`. A batch does so for each line,
+/// and logs its cluster in `batches`. In a script, `$$` is the process that stands for the JVM.
 const RUN: &str = r#"
-echo "$*" >>calls
-while [[ $# -gt 0 ]]; do
-    case $1 in
-        --workload) workload=$2 ;;
-        --nemesis) nemesis=$2 ;;
-        --mutant) mutant=$2 ;;
-        --result-file) result=jepsen/gossip-rs/$2 ;;
-    esac
-    shift
+run() {
+    echo "$*" >>calls
+    while [[ $# -gt 0 ]]; do
+        case $1 in
+            --workload) workload=$2 ;;
+            --nemesis) nemesis=$2 ;;
+            --mutant) mutant=$2 ;;
+            --result-file) result=jepsen/gossip-rs/$2 ;;
+        esac
+        shift
+    done
+    shopt -s nullglob
+    answers=(answers/"$workload.$nemesis.$mutant"/* answers/default/*)
+    answer=$(<"${answers[0]}")
+    [[ ${answers[1]%/*} != "${answers[0]%/*}" ]] || rm "${answers[0]}"
+    eval "$answer"
+}
+[[ $1 == batch ]] || { run "$@"; exit; }
+echo "$GOSSIP_CLUSTER" >>batches
+echo 'batch: ready'
+while read -ra words; do
+    (run "${words[@]}")
+    echo "batch: exit $?"
 done
-shopt -s nullglob
-answers=(answers/"$workload.$nemesis.$mutant"/* answers/default/*)
-answer=$(<"${answers[0]}")
-[[ ${answers[1]%/*} != "${answers[0]%/*}" ]] || rm "${answers[0]}"
-eval "$answer"
 "#;
 
 pub(crate) fn checkout() -> Checkout {

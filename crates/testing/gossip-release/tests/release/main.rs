@@ -7,6 +7,7 @@ mod cargo_mutants;
 mod checkout;
 mod fuzz;
 mod jepsen;
+mod jepsen_clusters;
 mod jepsen_stub;
 mod local;
 mod maelstrom;
