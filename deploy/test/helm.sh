@@ -78,7 +78,7 @@ check_values() {
     expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
     reject replicas --set replicas=2
     reject secretname --set tls.secretname=node
-    reject repository --set image.repository=gossip-rs:0.2.0
+    reject repository --set image.repository=gossip-rs:0.3.0
     reject zoneSpread --set zoneSpread=always
     reject size --set storage.size=10GB
     reject schedule --set backup.schedule=daily
