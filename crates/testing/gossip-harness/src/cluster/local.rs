@@ -141,7 +141,10 @@ impl Cluster {
             let own = folder.path().join(&name);
             let disk = plan.records_syncs.then(|| Disk::create(&own)).transpose()?;
             let data = disk.as_ref().map_or(own, |disk| disk.root().join("data"));
-            let mut environment = vec![("GOSSIP_TUNING", plan.tuning.variable.clone().into())];
+            let mut environment = vec![
+                ("GOSSIP_TUNING", plan.tuning.variable.clone().into()),
+                ("GOSSIP_THREADS", plan.tuning.threads.to_string().into()),
+            ];
             environment.extend(disk.iter().flat_map(|disk| disk.environment(plan.mutant.as_deref())));
             process.set_environment(environment);
             let clock = folder.path().join(format!("{name}.clock"));

@@ -22,6 +22,8 @@ pub struct Tuning {
     pub snapshot_entries: u64,
     /// The value of `GOSSIP_TUNING`. Earlier releases ignore the variable, but would reject the flag.
     pub variable: String,
+    /// The value of `GOSSIP_THREADS`. The default depends on the machine, so a seed would not repeat its run.
+    pub threads: u64,
 }
 
 impl Tuning {
@@ -29,13 +31,18 @@ impl Tuning {
     pub fn draw(seed: u64) -> Self {
         let mut rng = Stream::new(seed, "tuning");
         let settings = CHOICES.map(|(name, values)| format!("{name}={}", rng.pick(values)));
-        Tuning { snapshot_entries: *rng.pick(&[100, 200, 500]), variable: settings.join(",") }
+        Tuning {
+            snapshot_entries: *rng.pick(&[100, 200, 500]),
+            variable: settings.join(","),
+            threads: *rng.pick(&[1, 1, 3]),
+        }
     }
 }
 
 impl fmt::Display for Tuning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "--snapshot-entries {} --tuning {}", self.snapshot_entries, self.variable)
+        let Tuning { snapshot_entries, variable, threads } = self;
+        write!(f, "--snapshot-entries {snapshot_entries} --threads {threads} --tuning {variable}")
     }
 }
 
@@ -46,6 +53,7 @@ mod tests {
     #[test]
     fn tuning_depends_on_the_seed_and_covers_every_value() {
         assert_eq!(Tuning::draw(7), Tuning::draw(7));
+        assert!([1, 3].iter().all(|threads| (0..100).any(|seed| Tuning::draw(seed).threads == *threads)));
         let drawn: Vec<String> = (0..100).map(|seed| Tuning::draw(seed).variable + ",").collect();
         for (name, values) in CHOICES {
             for value in values {
