@@ -32,7 +32,7 @@ pub(crate) use oplog::{ANSWER_BYTES, ANSWERS};
 use oplog::RecentChanges;
 use run::Entry;
 
-/// The model looks up several short names for each entry. With the default hash function, that takes a tenth of its time.
+/// The model looks up several short names for each entry, and the default hash function is slow for those.
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 
 /// All tenants.
