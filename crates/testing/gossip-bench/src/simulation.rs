@@ -1,8 +1,11 @@
 //! The simulator's speed. No comparable simulator can be run here, so a published figure is printed instead.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use gossip_core::mutants::Planted;
 use gossip_sim::faults::options::{Length, Level};
+use gossip_sim::invariants::Violation;
+use gossip_sim::machine;
 use gossip_sim::run::Plan;
 use gossip_sim::sweep::{LevelResult, Limit, sweep};
 
@@ -12,10 +15,19 @@ const PUBLISHED: f64 = 709.0;
 /// The target for short runs with all state checks, in seeds per second on one core.
 const AIM: f64 = 2_000.0;
 
+/// The length of a seed that runs the state machine alone.
+const OPERATIONS: u64 = 100;
+
 /// Prints the table; each line takes `seconds` on one core.
 pub(crate) fn print(seconds: f64) {
     println!("Simulation, one core; every step of every node is checked");
-    let time = Limit::Time(Duration::from_secs_f64(seconds));
+    let duration = Duration::from_secs_f64(seconds);
+    let figure = match machine_rate(duration) {
+        Ok(rate) => format!("{rate:8.0} seeds/s, {}", against(rate, AIM, "the target")),
+        Err((seed, violation)) => format!("no figure: seed {seed} failed: {violation}"),
+    };
+    println!("  {:60} {figure}", format!("state machine and model alone, {OPERATIONS} operations"));
+    let time = Limit::Time(duration);
     for (name, judged) in [("without history check", false), ("with history check", true)] {
         let swept =
             sweep(Level::NoFaults, 1, time, |seed| Plan { judged, ..Plan::new(seed, Level::NoFaults, Length::Short) });
@@ -33,6 +45,19 @@ pub(crate) fn print(seconds: f64) {
         speed(&swept),
         against(speed(&swept), PUBLISHED, "TigerBeetle's published figure")
     );
+}
+
+/// The seeds per second of `gossip-sim machine`, or the first seed that fails.
+fn machine_rate(duration: Duration) -> Result<f64, (u64, Violation)> {
+    let started = Instant::now();
+    let mut report = machine::Report::default();
+    let mut seed = 0;
+    while seed == 0 || started.elapsed() < duration {
+        seed += 1;
+        let plan = machine::Plan { seed, operations: OPERATIONS, is_thorough: false, planted: Planted::NONE };
+        machine::run(&plan, &mut report).map_err(|violation| (seed, violation))?;
+    }
+    Ok(seed as f64 / started.elapsed().as_secs_f64())
 }
 
 fn speed(swept: &LevelResult) -> f64 {
