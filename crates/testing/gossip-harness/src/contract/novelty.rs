@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use gossip_check::service::{Expected, Logged, Mutation as M, Request};
 
-use super::tenant::Tenant;
+use super::tenant::{Tenant, malformed};
 use crate::rng::Stream;
 
 /// The number of requests from which a steered one is chosen.
@@ -21,10 +21,13 @@ const DEAD_END_WEIGHT: u64 = 60;
 pub(super) struct Novelty(HashMap<[&'static str; 2], u64>);
 
 impl Novelty {
-    /// The tenant's next request. One in three is not steered, so that common outcomes still meet many states.
+    /// The tenant's next request. One in three is not steered, so that common outcomes still meet many states. Nor is a malformed
+    /// one replaced, because many different limits share one outcome.
     pub(super) fn draw(&mut self, tenant: &Tenant, rng: &mut Stream) -> Request {
-        let count = if rng.chance(33) { 1 } else { CANDIDATES };
-        let candidates = (0..count).map(|_| tenant.draw(rng)).map(|request| (predict(tenant, &request), request));
+        let first = tenant.draw(rng);
+        let count = if rng.chance(33) || !malformed(&first).is_empty() { 1 } else { CANDIDATES };
+        let candidates = std::iter::once(first).chain((1..count).map(|_| tenant.draw(rng)));
+        let candidates = candidates.map(|request| (predict(tenant, &request), request));
         let rarest = candidates.min_by_key(|((outcome, _), _)| self.0.get(outcome).copied());
         let ((outcome, weight), request) = rarest.expect("there is a candidate");
         *self.0.entry(outcome).or_default() += weight;
@@ -90,5 +93,17 @@ mod tests {
         let steered = deep(outcomes(1, |tenant, rng| novelty.draw(tenant, rng)));
         let random = deep(outcomes(1, Tenant::draw));
         assert!(steered > 2 * random, "{steered} steered, {random} random");
+    }
+
+    #[test]
+    fn steering_keeps_the_leases_of_invalid_length() {
+        let invalid = |outcomes: Vec<[&str; 2]>| {
+            let has_lease = |name| ["acquire", "claim", "renew", "join-pool", "lock"].contains(&name);
+            outcomes.iter().filter(|[name, outcome]| has_lease(*name) && *outcome == "invalid-argument").count()
+        };
+        let mut novelty = Novelty::default();
+        let steered = invalid(outcomes(1, |tenant, rng| novelty.draw(tenant, rng)));
+        let random = invalid(outcomes(1, Tenant::draw));
+        assert!(4 * steered >= 3 * random && random > 0, "{steered} steered, {random} random");
     }
 }

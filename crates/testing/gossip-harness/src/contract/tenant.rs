@@ -179,7 +179,7 @@ impl Tenant {
 }
 
 /// The model's reasons, and one for names that are too long, which the model does not check.
-fn malformed(request: &Request) -> Vec<Refusal> {
+pub(super) fn malformed(request: &Request) -> Vec<Refusal> {
     let is_too_long = match &request.mutation {
         Mutation::Register { shards, .. } => shards.iter().any(|root| root.shard.len() > values::NAME),
         Mutation::Acquire { worker, .. }
