@@ -125,7 +125,7 @@ impl ServiceState {
         let Target { auth, tenant, run, op_id } = target;
         let command = auth.authorize(audit::Resource { tenant, run, op_id }).and_then(|()| {
             let command = command(target, op).map_err(error::invalid)?;
-            command.check().map_err(error::rejected)?;
+            command.check_with(self.planted).map_err(error::rejected)?;
             Ok(command)
         });
         let command = self.paced(command).await?;
