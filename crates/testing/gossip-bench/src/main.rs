@@ -38,6 +38,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
+use clap::builder::RangedU64ValueParser;
 
 use crate::throughput::{Connections, Plan, System};
 
@@ -50,13 +51,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(version = gossip_flags::version::text())]
 struct Options {
     /// Numbers of concurrent workers; each is measured separately
-    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
+    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = RangedU64ValueParser::<usize>::new().range(1..=100_000))]
     workers: Vec<usize>,
     /// How the workers of the throughput benchmark connect; each way is measured separately
     #[arg(long, value_enum, value_delimiter = ',', default_value = "each,one")]
     connections: Vec<Connections>,
     /// The duration of each measurement, in seconds
-    #[arg(long, default_value_t = 5.0)]
+    #[arg(long, default_value_t = 5.0, value_parser = parse_seconds)]
     seconds: f64,
     /// Repetitions of each throughput, outage and restart measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
@@ -146,6 +147,10 @@ enum Benchmark {
     Job,
 }
 
+fn parse_seconds(text: &str) -> Result<f64, &'static str> {
+    text.parse().ok().filter(|seconds| (0.01..=86_400.0).contains(seconds)).ok_or("must be from 0.01 to 86400")
+}
+
 fn main() -> ExitCode {
     gossip_flags::record_commit!();
     let options = Options::parse();
@@ -179,10 +184,10 @@ fn measure_all(options: &Options) -> Result<()> {
     if wanted(Benchmark::Gossip) {
         gossip_table::print(options.gossip_nodes);
     }
+    let time = Duration::from_secs_f64(options.seconds);
     let mut systems = options.systems.clone();
     systems.retain(|system| system.is_ours() || !options.alone);
     if wanted(Benchmark::Service) || wanted(Benchmark::Throughput) {
-        let time = Duration::try_from_secs_f64(options.seconds)?;
         runtime.block_on(throughput::print(&Plan {
             workers: options.workers.clone(),
             connections: options.connections.clone(),
@@ -199,7 +204,6 @@ fn measure_all(options: &Options) -> Result<()> {
         runtime.block_on(outages::print(options.rounds, systems.contains(&System::Etcd)))?;
     }
     if wanted(Benchmark::Locks) {
-        let time = Duration::try_from_secs_f64(options.seconds)?;
         runtime.block_on(locks::print(time, options.rounds, systems.contains(&System::Etcd)))?;
     }
     if wanted(Benchmark::Pools) {
@@ -209,7 +213,7 @@ fn measure_all(options: &Options) -> Result<()> {
         runtime.block_on(scale::print(options.shards as usize))?;
     }
     if wanted(Benchmark::StatusPage) {
-        runtime.block_on(status_page::print(options.shards as usize, Duration::try_from_secs_f64(options.seconds)?))?;
+        runtime.block_on(status_page::print(options.shards as usize, time))?;
     }
     if wanted(Benchmark::Restart) {
         let last_release = options.last_release.as_deref();
