@@ -260,3 +260,21 @@ fn a_leader_ignores_non_members() {
     }
     assert_eq!(net.group(leader).status().role, Role::Leader);
 }
+
+#[test]
+fn an_entry_whose_lease_clock_goes_back_stops_the_node_with_a_reason() {
+    let (mut net, from, to) = settled(1);
+    let status = net.group(to).status();
+    let (term, index) = (status.term, status.last_index);
+    // The format, the lease clock and the command.
+    let stamped = |index, stamp: u64| {
+        let data = postcard::to_stdvec(&(1_u8, stamp, 9_i64)).unwrap().into();
+        Entry { data, ..entry(index, term) }
+    };
+    let entries = vec![stamped(index + 1, 1_000_000), stamped(index + 2, 999_999)].into();
+    let append = Message { msg_type: MessageType::MsgAppend, from, to, term, index, entries, ..Message::default() };
+    net.input(to, Input::Message(Box::new(Message { log_term: term, commit: index + 2, ..append })));
+    net.run(SECOND);
+    let line = format!("at entry {}, the lease clock went back from 1000000 to 999999", index + 2);
+    assert_eq!(net.fatal, [(to, line)]);
+}
