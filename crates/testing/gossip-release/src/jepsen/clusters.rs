@@ -49,7 +49,7 @@ impl Clusters {
     }
 }
 
-/// What the clusters' threads share.
+/// The state that the clusters' threads share.
 struct Queue<T, F> {
     items: std::vec::IntoIter<T>,
     finish: F,
