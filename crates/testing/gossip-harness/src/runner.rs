@@ -178,7 +178,8 @@ impl Run {
         });
         let times = Times::new(seconds, wall);
         store.end(self, &diagnostics, times);
-        store.judge(self, &Recording { ops, truncated: None }, diagnostics, times)
+        // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
+        tokio::task::block_in_place(|| store.judge(self, &Recording { ops, truncated: None }, diagnostics, times))
     }
 
     /// Reports a node that exited before the load as a failure of the service.

@@ -132,7 +132,7 @@ pub(crate) struct Settings {
     pub(crate) time_limit: u64,
     /// Seconds of load in Jepsen's long runs. `None` skips those runs.
     pub(crate) long_limit: Option<u64>,
-    /// Concurrent runs of the local tier.
+    /// Concurrent runs of the tiers local and mutants.
     pub(crate) jobs: u64,
     /// The folder for the results.
     pub(crate) out: PathBuf,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::Args;
+use futures::{StreamExt, stream};
 use gossip_check::judge::Validity;
 use gossip_check::report::{stderr, stdout};
 use serde_json::json;
@@ -62,6 +63,9 @@ pub struct MutantArgs {
     /// Seeds tried before a bug counts as missed
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     tries: u32,
+    /// The number of bugs that are tested at once
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: u16,
     /// Also write the table to this file, as JSON
     #[arg(long, value_name = "FILE")]
     result_file: Option<PathBuf>,
@@ -298,10 +302,14 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     let stop = stop_signal()?;
     stdout::line("| mutant | workload | nemesis | caught by | seed | seconds |\n|---|---|---|---|---|---|");
     let mut worst = Validity::True;
-    for bug in &bugs {
+    let start = |bug: &'static Planted| {
+        let (args, stop) = (args.clone(), stop.clone());
         let begun = Instant::now();
-        let (search, seed) = search(bug, args, &stop).await;
-        let seconds = begun.elapsed().as_secs_f64();
+        tokio::spawn(async move { (bug, search(bug, &args, &stop).await, begun.elapsed().as_secs_f64()) })
+    };
+    let mut searches = stream::iter(bugs.iter().copied()).map(start).buffer_unordered(args.jobs.into());
+    while let Some(finished) = searches.next().await {
+        let (bug, (search, seed), seconds) = finished?;
         let (validity, cell, (violated, checkers), reason) = match search {
             Search::Caught(ids, checkers) => (Validity::True, ids.join(" "), (ids, checkers), String::new()),
             Search::Missed => (Validity::False, "**missed**".into(), Default::default(), String::new()),

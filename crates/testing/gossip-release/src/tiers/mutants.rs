@@ -14,7 +14,7 @@ const LOCAL_OPTIONS: [&str; 4] = ["--time-limit", "15", "--tries", "6"];
 pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
     let file = record.new_path("mutants.json")?;
     let mut command = process::command("tools/mutants");
-    command.args(LOCAL_OPTIONS).arg("--result-file").arg(&file);
+    command.args(LOCAL_OPTIONS).args(["--jobs", &record.settings.jobs.to_string()]).arg("--result-file").arg(&file);
     let exit = process::run_logged(command, &record.new_path("mutants.log")?)?;
     let repeat = format!("tools/mutants {} --only", LOCAL_OPTIONS.join(" "));
     let rows = process::read_result(&file).map(|searches| rows(Tier::Mutants, &searches, &repeat));

@@ -125,6 +125,15 @@ fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
 }
 
 #[test]
+fn concurrent_searches_each_get_their_own_verdict() {
+    let checkout = checkout(CRASHES);
+    let output = checkout.expect(1, "tools/mutants --jobs 2 --tries 1 --only fence-unchecked,restart-drops-tail");
+    assert_line(&output, "| fence-unchecked | * | **missed** | *");
+    assert_line(&output, "| restart-drops-tail | * | node | *");
+    checkout.expect(254, "tools/mutants --jobs 0");
+}
+
+#[test]
 fn mutants_refuses_an_empty_selection() {
     let output = checkout(CRASHES).expect(254, "tools/mutants --quick --only stale-read");
     assert!(output.contains("excludes every bug"), "{output}");
