@@ -1,12 +1,13 @@
 //! The connection to one address, and how to find out whether it still works.
 
 use std::error::Error as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::Request;
 use tonic::transport::Channel;
+use tonic::{Request, Status};
 
 use crate::bytes_codec;
 use crate::pipeline::Pipeline;
@@ -22,18 +23,37 @@ pub(crate) struct Connection {
     pub(crate) pipeline: Pipeline,
     /// When the last probe was answered. It is locked during a probe, so that all calls share one.
     probed: Mutex<Option<Instant>>,
+    has_responded: AtomicBool,
 }
 
 impl Connection {
     pub(crate) fn new(address: &str, channel: Channel) -> Self {
-        Connection { address: address.into(), channel, pipeline: Pipeline::default(), probed: Mutex::default() }
+        Connection {
+            address: address.into(),
+            channel,
+            pipeline: Pipeline::default(),
+            probed: Mutex::default(),
+            has_responded: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether a node has ever responded on this connection, even with an error.
+    pub(crate) fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
+    }
+
+    /// Records the outcome of a request, and returns whether it came from a node.
+    pub(crate) fn note_outcome<T>(&self, outcome: &Result<T, Status>) -> bool {
+        // Only a failure of the transport has a source.
+        let is_response = outcome.as_ref().err().is_none_or(|status| status.source().is_none());
+        self.has_responded.fetch_or(is_response, Ordering::Relaxed);
+        is_response
     }
 
     /// Whether a node responds, even with an error.
     pub(crate) async fn probe(&self) -> bool {
         let response = Box::pin(bytes_codec::call(self.channel.clone(), HEALTH_CHECK, Request::new(Vec::new()))).await;
-        // Only a failure of the transport has a source.
-        response.err().is_none_or(|status| status.source().is_none())
+        self.note_outcome(&response)
     }
 
     /// Sends a probe each `interval`, and resolves when one is not answered within that time.

@@ -260,6 +260,10 @@ impl Pool {
     ///
     /// The old connection stays in use until the new one responds, because a name lookup or a handshake can be slow.
     pub(crate) fn reconnect(self: &Arc<Self>, old: &Arc<Connection>, tolerance: Duration) {
+        // After a fail-over, a first handshake may be queued behind thousands of others, and a second would lengthen that queue.
+        if !old.has_responded() && self.endpoints.len() > 1 {
+            return;
+        }
         let is_due = self.endpoints.contains(&old.address)
             && self.lock().failing.entry(old.address.clone()).or_insert(Failing::new(tolerance)).is_due(tolerance);
         let Some(Ok(new)) = is_due.then(|| self.open(&old.address)) else { return };

@@ -122,6 +122,26 @@ async fn behind_a_balancer_a_watch_leaves_a_node_that_has_fallen_behind() {
 }
 
 #[tokio::test]
+async fn a_connection_that_awaits_its_first_response_is_replaced_only_if_there_is_no_other_endpoint() {
+    let (paused, healthy) = (Node::start(vec![]).await, Node::start(vec![]).await);
+    paused.hang();
+    paused.then(Reply::Never);
+    let balancers = [Balancer::to(&paused).await, Balancer::to(&paused).await];
+    let options = Options { deadline: ATTEMPT * 10, attempt: ATTEMPT, ..Options::default() };
+    let with_two = Client::lazy(balancers.iter().map(|balancer| balancer.address.clone()).collect(), options).unwrap();
+    acquire(&with_two, Duration::ZERO).await.unwrap_err();
+    assert!(balancers.iter().all(|balancer| *balancer.connections.borrow() <= 1));
+
+    let mut only = Balancer::to(&paused).await;
+    let with_one = client(&[&only.address], ATTEMPT);
+    let switch = async {
+        only.connections.wait_for(|connections| *connections > 0).await.unwrap();
+        *only.target.lock().unwrap() = healthy.address;
+    };
+    tokio::join!(acquire(&with_one, Duration::ZERO), switch).0.unwrap();
+}
+
+#[tokio::test]
 async fn a_watch_and_a_queued_call_leave_a_node_that_stops_responding() {
     let (paused, healthy) = (Node::start(vec![]).await, Node::start(vec![]).await);
     paused.hang();
