@@ -59,6 +59,7 @@ impl Server {
     pub(crate) fn start_again(&mut self, program: &Path, flags: &[&str]) -> Result<()> {
         let mut command = Command::new(program);
         command.args(self.command.get_args()).args(flags).stdin(Stdio::null()).stderr(Stdio::null());
+        command.envs(self.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
         self.child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         Ok(())
     }
