@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, Error, NamedGroup, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -80,10 +80,15 @@ pub struct TlsConfig {
 /// rustls prefers aws-lc-rs for its post-quantum key exchange, but that takes minutes to build.
 #[allow(deprecated)]
 fn provider() -> Arc<CryptoProvider> {
-    use rustls::crypto::ring::{default_provider, kx_group};
-    // The default order starts with P-384, for which ring has no fast code. It would take most of a handshake's time.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// A rustls server selects P-384 for the key exchange whenever it is offered, in any position. ring has no fast code for that curve,
+/// so it would take most of a handshake's time.
+fn provider_without_p384() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 impl TlsConfig {
@@ -115,7 +120,7 @@ impl TlsConfig {
             own = Some(Arc::new(certified));
         }
 
-        let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(VERSIONS);
+        let client = ClientConfig::builder_with_provider(provider_without_p384()).with_protocol_versions(VERSIONS);
         let client = client.map_err(|e| bad_ca(&e))?.with_root_certificates(roots);
         let mut client = match &own {
             Some(own) => client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own)))),

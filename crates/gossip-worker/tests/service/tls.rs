@@ -283,3 +283,17 @@ async fn plaintext_listener_warns_without_insecure() {
         assert_eq!(node.log().contains("--insecure"), warns, "{}", node.log());
     }
 }
+
+#[tokio::test]
+async fn the_key_exchange_uses_the_fast_curve() {
+    let certs = Certs::of_three_nodes();
+    let files = Files { ca: certs.file("ca.crt"), own: Some((certs.file("n1.crt"), certs.file("n1.key"))) };
+    let credentials = Credentials::client(files).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = Endpoint::from_shared(format!("http://{}", listener.local_addr().unwrap())).unwrap();
+    let accept = async { credentials.config().accept(listener.accept().await.unwrap().0).await.unwrap() };
+    let dialer = Dialer::new(credentials.clone());
+    let (stream, _channel) = tokio::join!(accept, dialer.connect(&endpoint));
+    let group = stream.get_ref().1.negotiated_key_exchange_group().unwrap();
+    assert_eq!(group.name().as_str(), Some("X25519"));
+}
