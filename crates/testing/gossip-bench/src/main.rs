@@ -39,6 +39,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 use clap::builder::RangedU64ValueParser;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::throughput::{Connections, Plan, System};
 
@@ -117,7 +118,7 @@ struct Options {
 enum Benchmark {
     /// Parsing and checking histories, against clojure-reader and Porcupine
     Judge,
-    /// Searching for secrets, against gitleaks and Betterleaks
+    /// Searching for secrets, against gitleaks, Betterleaks and Kingfisher
     Scan,
     /// Simulator seeds per second
     Simulation,
@@ -155,7 +156,7 @@ fn main() -> ExitCode {
     gossip_flags::record_commit!();
     let options = Options::parse();
     match measure_all(&options) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             eprintln!("gossip-bench: {error:#}");
             ExitCode::FAILURE
@@ -163,13 +164,13 @@ fn main() -> ExitCode {
     }
 }
 
-fn measure_all(options: &Options) -> Result<()> {
+fn measure_all(options: &Options) -> Result<ExitCode> {
     if options.load_backup {
-        return scale::load_backup();
+        return scale::load_backup().map(|()| ExitCode::SUCCESS);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(address) = options.serve_echo {
-        return runtime.block_on(echo::serve(address));
+        return runtime.block_on(until_signal(echo::serve(address)));
     }
     let wanted = |benchmark| options.only.contains(&benchmark);
     if wanted(Benchmark::Judge) {
@@ -184,47 +185,68 @@ fn measure_all(options: &Options) -> Result<()> {
     if wanted(Benchmark::Gossip) {
         gossip_table::print(options.gossip_nodes);
     }
+    let result = runtime.block_on(until_signal(measure_services(options)));
+    // A load thread may still be retrying its calls.
+    runtime.shutdown_background();
+    result
+}
+
+/// Cancels the benchmark on a signal, which stops its servers and removes their data. The exit code is then that of a shell.
+async fn until_signal(benchmark: impl Future<Output = Result<()>>) -> Result<ExitCode> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        biased;
+        _ = interrupt.recv() => Ok(ExitCode::from(130)),
+        _ = terminate.recv() => Ok(ExitCode::from(143)),
+        result = benchmark => result.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+/// The benchmarks that start servers.
+async fn measure_services(options: &Options) -> Result<()> {
+    let wanted = |benchmark| options.only.contains(&benchmark);
     let time = Duration::from_secs_f64(options.seconds);
     let mut systems = options.systems.clone();
     systems.retain(|system| system.is_ours() || !options.alone);
     if wanted(Benchmark::Service) || wanted(Benchmark::Throughput) {
-        runtime.block_on(throughput::print(&Plan {
+        throughput::print(&Plan {
             workers: options.workers.clone(),
             connections: options.connections.clone(),
             time,
             rounds: options.rounds,
             systems: systems.clone(),
             servers: options.last_release.iter().chain(&options.server).cloned().collect(),
-        }))?;
+        })
+        .await?;
     }
     if wanted(Benchmark::Service) || wanted(Benchmark::Failover) {
-        runtime.block_on(failover::print(options.failovers, systems.contains(&System::Etcd)))?;
+        failover::print(options.failovers, systems.contains(&System::Etcd)).await?;
     }
     if wanted(Benchmark::Outages) {
-        runtime.block_on(outages::print(options.rounds, systems.contains(&System::Etcd)))?;
+        outages::print(options.rounds, systems.contains(&System::Etcd)).await?;
     }
     if wanted(Benchmark::Locks) {
-        runtime.block_on(locks::print(time, options.rounds, systems.contains(&System::Etcd)))?;
+        locks::print(time, options.rounds, systems.contains(&System::Etcd)).await?;
     }
     if wanted(Benchmark::Pools) {
-        runtime.block_on(pools::print())?;
+        pools::print().await?;
     }
     if wanted(Benchmark::Size) {
-        runtime.block_on(scale::print(options.shards as usize))?;
+        scale::print(options.shards as usize).await?;
     }
     if wanted(Benchmark::StatusPage) {
-        runtime.block_on(status_page::print(options.shards as usize, time))?;
+        status_page::print(options.shards as usize, time).await?;
     }
     if wanted(Benchmark::Restart) {
         let last_release = options.last_release.as_deref();
         let data = options.restart_data.as_deref();
-        runtime.block_on(scale::restart::print(options.shards as usize, options.rounds, last_release, data))?;
+        scale::restart::print(options.shards as usize, options.rounds, last_release, data).await?;
     }
     if wanted(Benchmark::Soak) {
-        runtime.block_on(soak::run(&options.soak))?;
+        soak::run(&options.soak).await?;
     }
     if wanted(Benchmark::Job) {
-        runtime.block_on(job::print())?;
+        job::print().await?;
     }
     Ok(())
 }

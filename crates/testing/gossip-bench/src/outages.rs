@@ -40,7 +40,7 @@ enum Target {
 }
 
 const ROWS: [(&str, Target, Fault); 9] = [
-    ("the leader is stopped", Target::Leader, Fault::Signal(Signal::SIGTERM)),
+    ("the leader gets SIGTERM", Target::Leader, Fault::Signal(Signal::SIGTERM)),
     ("the leader is killed", Target::Leader, Fault::Signal(Signal::SIGKILL)),
     ("the leader is paused", Target::Leader, Fault::Signal(Signal::SIGSTOP)),
     ("the leader is isolated", Target::Leader, Fault::Isolate),

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
 /// A child process that is killed when this is dropped.
@@ -39,6 +40,14 @@ impl Server {
 
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         kill(Pid::from_raw(i32::try_from(self.child.id())?), signal).context("cannot signal a server")
+    }
+
+    /// The program and its output, if it has exited.
+    pub(crate) fn exit_report(&self) -> Option<String> {
+        let pid = Pid::from_raw(i32::try_from(self.child.id()).ok()?);
+        let status = waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT);
+        let report = || format!("{} exited:\n{}", self.command.get_program().display(), self.log().trim_end());
+        (status != Ok(WaitStatus::StillAlive)).then(report)
     }
 
     /// Sends `signal`, and waits for the process to exit.

@@ -8,7 +8,7 @@ mod measure;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use self::inputs::Generator;
 use self::measure::{Expected, Scanner};
@@ -61,8 +61,10 @@ pub(crate) fn print(corpus: Option<&Path>, rules: Option<&Path>, options: &ScanO
                 compare(&[ours(&["--staged"]), gitleaks], folder, Expected::Secrets(1), 11)?;
             }
             Benchmark::History => {
-                println!("Scanning the history of {}; the median of 3 runs", options.repository.display());
-                compare(&history, &options.repository, Expected::Complete, 3)?;
+                let repository = &options.repository;
+                ensure!(repository.is_dir(), "--repository {}: no such folder", repository.display());
+                println!("Scanning the history of {}; the median of 3 runs", repository.display());
+                compare(&history, repository, Expected::Complete, 3)?;
             }
             Benchmark::Edits => {
                 Generator::new().small_edits(folder, EDITS)?;

@@ -60,6 +60,10 @@ pub(crate) trait Service: Sized {
                     return Ok(endpoint);
                 }
             }
+            let exits: Option<Vec<String>> = self.servers().iter().map(Server::exit_report).collect();
+            if let Some([first, ..]) = exits.as_deref() {
+                bail!("{first}");
+            }
             sleep(Duration::from_millis(20)).await;
         }
         bail!("{} has no leader", Self::NAME)

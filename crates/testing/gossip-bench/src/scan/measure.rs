@@ -116,7 +116,8 @@ impl Scanner {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr.try_clone()?);
         let cpu_before = cpu_seconds_of_children()?;
         let started = Instant::now();
-        let mut child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+        let mut child =
+            command.spawn().with_context(|| format!("cannot run {} in {}", program.display(), folder.display()))?;
         let pid = child.id();
         let (running, exited) = channel::<()>();
         let memory = std::thread::spawn(move || {
@@ -132,7 +133,13 @@ impl Scanner {
         stderr.rewind()?;
         let log = io::read_to_string(stderr).unwrap_or_default();
         let last_line = log.lines().next_back().unwrap_or_default();
-        ensure!(self.is_valid(status.code(), last_line, expected), "{} failed: {status}: {last_line}", self.name);
+        ensure!(
+            self.is_valid(status.code(), last_line, expected),
+            "{} did not scan {} as expected ({status}):\n{}",
+            self.name,
+            folder.display(),
+            log.trim_end()
+        );
         let megabytes = memory.join().ok().context("cannot measure the memory")?;
         Ok(Usage { seconds, cpu_seconds: cpu_seconds_of_children()? - cpu_before, megabytes })
     }
