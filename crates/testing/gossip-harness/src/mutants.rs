@@ -30,8 +30,8 @@ pub struct Planted {
     pub min_time_limit: u64,
     /// The `--nemesis-interval` in seconds, if the bug needs faults that outlast a bound.
     pub interval: Option<u64>,
-    /// Selects the fault that exposes the bug, if some schedules of the nemesis lack it.
-    needs: Option<fn(&Action) -> bool>,
+    /// Whether a schedule has the fault that exposes the bug, if some schedules of the nemesis lack it.
+    needs: Option<fn(&Schedule) -> bool>,
 }
 
 impl Planted {
@@ -53,7 +53,7 @@ impl Planted {
     ) -> impl Iterator<Item = S> {
         const MAX_CANDIDATES: usize = 1_000;
         let needs = self.needs;
-        candidates.take(MAX_CANDIDATES).filter(move |&seed| needs.is_none_or(|needs| schedule(seed).has(needs)))
+        candidates.take(MAX_CANDIDATES).filter(move |&seed| needs.is_none_or(|needs| needs(&schedule(seed))))
     }
 }
 
@@ -85,6 +85,14 @@ const fn of_waits(name: &'static str, min_time_limit: u64) -> Planted {
 
 const fn with_long_faults(row: Planted) -> Planted {
     Planted { min_time_limit: 50, interval: Some(14), ..row }
+}
+
+/// With an unlimited backoff, peers retry a killed node after 15 s and then after 31 s. One node must return soon after the first
+/// of these, and early enough for the run to observe the second.
+fn restarts_between_retries(schedule: &Schedule) -> bool {
+    let [kill, start, ..] = &schedule.steps[..] else { return false };
+    matches!(&kill.action, Action::Kill(victims) if victims.len() == 1)
+        && (16_500..=19_500).contains(&(start.at_ms - kill.at_ms))
 }
 
 /// All planted bugs that the local tests must catch.
@@ -129,20 +137,24 @@ pub const ALL: &[Planted] = &[
     // never a bridge.
     Planted {
         min_time_limit: 45,
-        needs: Some(|action| matches!(action, Action::StartPartition(PartitionShape::Bridge(_), _))),
+        needs: Some(|plan| plan.has(|action| matches!(action, Action::StartPartition(PartitionShape::Bridge(_), _)))),
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
     },
     // An old gossip value must arrive over a slow link after a newer one.
     Planted {
-        needs: Some(|action| {
-            matches!(action, Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }))
+        needs: Some(|plan| {
+            plan.has(|action| {
+                matches!(action, Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }))
+            })
         }),
         ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"])
     },
     // The leader must stay slow for longer than the 15 s that it has to hand over.
     Planted {
         min_time_limit: 22,
-        needs: Some(|action| matches!(action, Action::SlowDisk(SlowNodes::One(FaultTarget::Leader(_)), 200..))),
+        needs: Some(|plan| {
+            plan.has(|action| matches!(action, Action::SlowDisk(SlowNodes::One(FaultTarget::Leader(_)), 200..)))
+        }),
         ..row("slow-leader-stays", Kind::ShardAcquisition, Nemesis::SlowDisk, &["A1"])
     },
     // A node that finds durable writes missing refuses to start.
@@ -155,13 +167,16 @@ pub const ALL: &[Planted] = &[
     of_scanner("scan-resumes-one-key-late"),
     of_scanner("scan-walks-by-names"),
     of_scanner("scan-keeps-refused-page"),
-    with_long_faults(row("backoff-uncapped", Kind::CrashRecovery, Nemesis::KillRandomNode, &["A2", "A1"])),
+    Planted {
+        needs: Some(restarts_between_retries),
+        ..with_long_faults(row("backoff-uncapped", Kind::CrashRecovery, Nemesis::KillRandomNode, &["A2", "A1"]))
+    },
     always(of_waits("cancel-blocks-queue", 15)),
     of_waits("release-wakes-no-waiter", 15),
     of_waits("watch-interval-grows", 30),
     // A follower must hear the leader, and be unable to respond.
     Planted {
-        needs: Some(|action| matches!(action, Action::StartPartition(PartitionShape::Mute(_), _))),
+        needs: Some(|plan| plan.has(|action| matches!(action, Action::StartPartition(PartitionShape::Mute(_), _)))),
         ..with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"]))
     },
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
