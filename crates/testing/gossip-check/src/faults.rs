@@ -104,7 +104,7 @@ faults! {
     Client: "client-fault", "start-client-fault", "stop-client-fault", [DisruptsClients];
     KillScanner: "kill-scanner", "kill-scanner", "start-scanner", [DisruptsScanners];
     PauseScanner: "pause-scanner", "pause-scanner", "resume-scanner", [DisruptsScanners];
-    CutScanners: "cut-scanners", "cut-scanners", "mend-scanners", [DisruptsScanners];
+    CutScanners: "cut-scanners", "cut-scanners", "mend-scanners", [DisruptsScanners, DisruptsClients];
 }
 
 impl Fault {

@@ -125,6 +125,14 @@ fn a_client_fault_excuses_an_outage_only_if_it_hides_the_leader() {
 }
 
 #[test]
+fn a_cut_of_the_scanners_links_excuses_an_outage_until_it_ends() {
+    let cut = with(r#"cut-scanners :value ["n1" "n2" "n3"]"#).status(500, "n2", 0, r#""n1""#);
+    let fails = |to| cut.clone().nemesis(5_000, "mend-scanners").outage(1_000, to).fails_a1();
+    assert_eq!([5_100, 15_000].map(fails), [false, true]);
+    assert!(with(r#"pause-scanner :value ["s1"]"#).outage(1_000, 5_100).fails_a1());
+}
+
+#[test]
 fn a_second_silent_node_adds_one_client_timeout() {
     let fails = |to| with(r#"pause :value ["n1" "n2"]"#).outage(1_000, to).fails(Invariant::A1, 5);
     assert_eq!([4_900, 5_200].map(fails), [false, true]);

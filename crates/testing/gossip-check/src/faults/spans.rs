@@ -72,7 +72,9 @@ pub(crate) fn spans(ops: &[Op]) -> Vec<Span<'_>> {
                 nodes.extend(affected(first).into_iter().filter(|node| !affected(last).contains(node)));
             }
             let mut nodes: Vec<Option<Name<'_>>> = nodes.into_iter().map(Some).collect();
-            if is_of_workers(last) || fault.has(&[Effect::DisruptsScanners]) {
+            // Scanners share their links with all other clients, so a cut is a client fault of the nodes that it lists.
+            let cuts_clients = fault.has(&[Effect::DisruptsClients]) && !nodes.is_empty();
+            if is_of_workers(last) || fault.has(&[Effect::DisruptsScanners]) && !cuts_clients {
                 nodes = vec![None];
             }
             let to = if fault.has(&[Effect::RestartsNode]) { last.time } else { i64::MAX };

@@ -12,6 +12,7 @@ use crate::power_loss::Disk;
 use crate::proxy::{Link, LinkState, Rule};
 use crate::recorder::Recorder;
 use crate::rng::Stream;
+use crate::schedule::node_name;
 
 /// The lease duration of a shard.
 pub(super) const LEASE: Duration = Duration::from_secs(2);
@@ -160,7 +161,8 @@ impl Workers {
         };
         if kind == 4 {
             self.links.iter().for_each(|link| link.set(Rule::both(LinkState::Drop)));
-            self.recorder.nemesis("cut-scanners", Value::Nil, None);
+            let nodes: Vec<String> = (0..self.links.len()).map(node_name).collect();
+            self.recorder.nemesis("cut-scanners", nodes.into(), None);
             self.cut = Some(now + duration);
         } else {
             for (number, worker) in self.workers.iter_mut().enumerate().filter(|(n, _)| all || *n == victim) {
