@@ -51,6 +51,7 @@ pub struct Nemesis {
     partition: Option<OnLinks>,
     client_fault: Option<OnLinks>,
     has_slow_disk: bool,
+    has_damaged: bool,
     /// The workers to pause, as recorded in the history.
     stalled: Option<Value>,
     /// The node that was leader at the last power loss.
@@ -120,6 +121,7 @@ impl Nemesis {
             partition: None,
             client_fault: None,
             has_slow_disk: false,
+            has_damaged: false,
             stalled: None,
             last_leader: None,
             steps,
@@ -303,7 +305,9 @@ impl Nemesis {
             Action::DamageDisk(who, damage) => {
                 let node = who.node();
                 self.recorder.nemesis(Fault::Shrink.start(), names(&[node]), None);
-                let (what, refused) = cluster.damage_disk(node, *damage).await?;
+                // Some seeds would otherwise hit only harmless files, and never get a verdict.
+                let is_first = !std::mem::replace(&mut self.has_damaged, true);
+                let (what, refused) = cluster.damage_disk(node, *damage, is_first).await?;
                 let timeout = self.timeout(cluster);
                 cluster.shrink(node, timeout).await?;
                 if !refused {

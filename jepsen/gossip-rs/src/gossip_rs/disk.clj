@@ -47,6 +47,8 @@
 
 (defn damage!
   "Flips a bit of one file, or truncates it. Returns :what was done, and whether
-  it hit :live? data."
-  [[kind position]]
-  (inject! :damage data position (when (= :cut kind) :--cut)))
+  it hit :live? data. With only-live?, it always does."
+  [[kind position] only-live?]
+  (inject! :damage data position
+           (when (= :cut kind) :--cut)
+           (when only-live? :--live)))

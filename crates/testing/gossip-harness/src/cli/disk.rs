@@ -43,6 +43,9 @@ pub enum DiskCommand {
         /// Truncate instead of flipping a bit
         #[arg(long)]
         cut: bool,
+        /// Select a file that the node needs
+        #[arg(long)]
+        live: bool,
     },
 }
 
@@ -55,9 +58,9 @@ pub(super) fn run(command: DiskCommand) -> Result<Value> {
         }
         DiskCommand::Delay { root, millis } => Value::from(i64::try_from(Disk::at(root).delay_syncs(millis)?)?),
         DiskCommand::LosePower { root } => Disk::at(root).lose_power().map(|()| Value::Nil)?,
-        DiskCommand::Damage { data, at, cut } => {
+        DiskCommand::Damage { data, at, cut, live } => {
             let Damaged { what, is_live } =
-                damage(&data, if cut { Damage::Truncate { at } } else { Damage::Flip { at } })?;
+                damage(&data, if cut { Damage::Truncate { at } } else { Damage::Flip { at } }, live)?;
             Value::map([("what", what)]).with("live?", is_live)
         }
     })

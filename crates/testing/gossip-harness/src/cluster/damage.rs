@@ -19,14 +19,17 @@ pub struct Damaged {
 }
 
 /// Damages one file. `damage` also selects the file: first one of the folder's top-level entries, so that small files are hit as
-/// often as large ones, and then the largest file in that entry.
+/// often as large ones, and then the largest file in that entry. With `only_live`, it selects among those that the node needs.
 ///
 /// # Errors
 /// There is no file, or it cannot be written.
-pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
+pub fn damage(folder: &Path, damage: Damage, only_live: bool) -> io::Result<Damaged> {
     let (Damage::Flip { at } | Damage::Truncate { at }) = damage;
     let candidates = candidates(folder)?;
-    let chosen = candidates.iter().cycle().nth(at as usize);
+    // Without the witness file, which records the last durable write, damage at the journal's end looks like a write
+    // that was never acknowledged.
+    let is_live = |kind: &str| kind == "identity" || (kind == "journal" && candidates.contains_key("witness"));
+    let chosen = candidates.iter().filter(|(kind, _)| !only_live || is_live(kind)).cycle().nth(at as usize);
     let (kind, (written, path)) = chosen.ok_or_else(|| io::Error::other("the folder contains no file"))?;
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let name = path.strip_prefix(folder).unwrap_or(path).display();
@@ -43,10 +46,7 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
             format!("{name} was truncated from {written} to {offset} bytes")
         }
     };
-    // Without the witness file, which records the last durable write, damage at the journal's end looks like a write
-    // that was never acknowledged.
-    let is_live = kind == "identity" || (kind == "journal" && candidates.contains_key("witness"));
-    Ok(Damaged { what, is_live })
+    Ok(Damaged { what, is_live: is_live(kind) })
 }
 
 /// Copies a stopped node's data folder into a temporary one.
@@ -100,7 +100,7 @@ mod tests {
     const FILES: [&str; 4] = ["db/db", "identity", "journal/1", "witness"];
 
     /// The contents of [`FILES`] after the damage.
-    fn damaged(how: Damage) -> (Damaged, Vec<Vec<u8>>) {
+    fn damaged(how: Damage, only_live: bool) -> (Damaged, Vec<Vec<u8>>) {
         let folder = tempfile::tempdir().unwrap();
         for name in FILES {
             let path = folder.path().join(name);
@@ -109,7 +109,7 @@ mod tests {
         }
         fs::write(folder.path().join("LOCK"), "").unwrap();
         fs::write(folder.path().join("db/conf"), "small").unwrap();
-        let damaged = damage(folder.path(), how).unwrap();
+        let damaged = damage(folder.path(), how, only_live).unwrap();
         (damaged, FILES.iter().map(|name| fs::read(folder.path().join(name)).unwrap()).collect())
     }
 
@@ -127,7 +127,8 @@ mod tests {
             for (how, expected) in
                 [(Damage::Flip { at: at as u64 }, flipped), (Damage::Truncate { at: at as u64 }, cut)]
             {
-                let (Damaged { what, is_live }, mut contents) = damaged(how);
+                let (Damaged { what, is_live }, mut contents) = damaged(how, false);
+                assert!(damaged(how, true).0.is_live);
                 assert!(what.contains(name), "{what}");
                 assert_eq!(is_live, matches!(name, "identity" | "journal/1"), "{what}");
                 assert_eq!(contents.remove(index), expected);
@@ -139,7 +140,7 @@ mod tests {
     #[test]
     fn a_folder_without_files_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
-        assert!(damage(folder.path(), Damage::Truncate { at: 1 }).is_err());
-        assert!(damage(&folder.path().join("nothing"), Damage::Truncate { at: 1 }).is_err());
+        assert!(damage(folder.path(), Damage::Truncate { at: 1 }, false).is_err());
+        assert!(damage(&folder.path().join("nothing"), Damage::Truncate { at: 1 }, false).is_err());
     }
 }

@@ -19,12 +19,13 @@
 
 (defn- damage!
   "Kills a node, damages its disk, and starts it. If live data was damaged, the
-  node must refuse to serve."
-  [test {:keys [node how]}]
+  node must refuse to serve. The first damage always hits live data, or some
+  seeds would never get a verdict."
+  [test {:keys [node how]} first?]
   (c/with-node test node
     (db/kill! (:db test) test node)
     (gdb/set-state! test node :damaged? true, :out? true)
-    (let [{:keys [what live?]} (disk/damage! how)
+    (let [{:keys [what live?]} (disk/damage! how first?)
           outcome              (gdb/start-once! test node)]
       (cond
         (and live? (= :serves outcome))
@@ -57,7 +58,7 @@
   (when (zero? (delay-syncs! test (:nodes test) 0))
     (step/no-effect! "no sync was delayed")))
 
-(defrecord DiskNemesis []
+(defrecord DiskNemesis [damage-count]
   nemesis/Reflection
   (fs [_]
     #{:slow-sync :reset-sync :slow-disk :reset-disk :damage-disk})
@@ -74,13 +75,14 @@
       :reset-disk  (step/attempt op #(reset-disks! test))
       :damage-disk (step/attempt op (fn []
                                       (membership/require-all-members! test op)
-                                      (damage! test (:value op))))))
+                                      (damage! test (:value op)
+                                               (= 1 (swap! damage-count inc)))))))
 
   (teardown! [_ _]))
 
 (defn package
   [{:keys [records-syncs?]}]
-  {:nemesis   (->DiskNemesis)
+  {:nemesis   (->DiskNemesis (atom 0))
    :heal-node (when records-syncs?
                 (fn [_ _] (disk/delay-syncs! 0)))
    :perf      #{(faults/plot-style :slow-sync "#C9C9C9")

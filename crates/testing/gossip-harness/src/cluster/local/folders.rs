@@ -105,7 +105,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The disk could not be damaged, or the node could not be started.
-    pub async fn damage_disk(&mut self, number: usize, damage: Damage) -> Result<(String, bool)> {
+    pub async fn damage_disk(&mut self, number: usize, damage: Damage, only_live: bool) -> Result<(String, bool)> {
         if self.is_up(number) {
             self.kill(number).await?;
         }
@@ -113,8 +113,8 @@ impl Cluster {
         let node = &mut self.nodes[number];
         node.membership = Membership::Leaving;
         let intact = damage::copy(&node.data).context("copying the data folder")?;
-        let Damaged { what, is_live } =
-            damage::damage(&node.data, damage).with_context(|| format!("damaging {}", node.data.display()))?;
+        let Damaged { what, is_live } = damage::damage(&node.data, damage, only_live)
+            .with_context(|| format!("damaging {}", node.data.display()))?;
         let damaged = damage::copy(&node.data).context("copying the data folder")?;
         let name = node.name.clone();
         logs::note_damage(&self.log(number), &what)?;
