@@ -9,7 +9,7 @@
 //! statistics (`no-local-health`).
 
 use crate::result::{CONTRACT, DIGEST};
-use crate::schedule::{Action, FaultTarget, LinkFault, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
+use crate::schedule::{Action, FaultTarget, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::workload::Kind;
 use crate::{job, lock, scan};
 
@@ -140,14 +140,11 @@ pub const ALL: &[Planted] = &[
         needs: Some(|plan| plan.has(|action| matches!(action, Action::StartPartition(PartitionShape::Bridge(_), _)))),
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
     },
-    // An old gossip value must arrive over a slow link after a newer one.
+    // A node that was cut off must exchange its old values before a push replaces them. That is rare, so it needs many partitions.
     Planted {
-        needs: Some(|plan| {
-            plan.has(|action| {
-                matches!(action, Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }))
-            })
-        }),
-        ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"])
+        min_time_limit: 90,
+        interval: Some(2),
+        ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::PartitionRandomNode, &["G1", "G2"])
     },
     // The leader must stay slow for longer than the 15 s that it has to hand over.
     Planted {
@@ -209,6 +206,7 @@ pub fn is_node_bug(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::schedule::Shape;
 
     #[test]
     fn every_workload_and_every_nemesis_is_needed_by_a_bug_or_says_why_not() {
@@ -225,6 +223,19 @@ mod tests {
     fn each_of_s1_to_s4_has_a_bug_that_make_test_checks() {
         for id in ["S1", "S2", "S3", "S4"] {
             assert!(ALL.iter().any(|row| row.always && row.violates.contains(&id)), "{id}");
+        }
+    }
+
+    #[test]
+    fn a_bug_that_needs_a_fault_has_seeds_only_if_the_run_is_long_enough() {
+        for bug in ALL.iter().filter(|bug| bug.needs.is_some()) {
+            let has_seeds = |seconds: u64| {
+                let lease_ms = bug.workload.lease_ms();
+                let shape = Shape { nodes: 3, workers: 1, time_limit_ms: seconds * 1_000, lease_ms };
+                let schedule = |seed| bug.planner(Planner::default()).build(bug.nemesis, seed, shape);
+                bug.useful_seeds(0.., schedule).next().is_some()
+            };
+            assert_eq!([1, bug.min_time_limit].map(has_seeds), [false, true], "{}", bug.name);
         }
     }
 

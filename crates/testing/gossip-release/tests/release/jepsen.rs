@@ -252,8 +252,6 @@ fn every_try_plans_the_fault_that_the_bug_needs() {
             "{call}"
         );
     }
-    checkout.expect(2, "JEPSEN_MUTANT_SECONDS=1 tools/jepsen-mutants older-fact-overwrites");
-    assert_line(&checkout.read(TABLE), "| older-fact-overwrites | * | **unproven**: no seed plans the fault *");
 }
 
 #[test]
