@@ -6,6 +6,7 @@
 //! | `work ITEM WORKER FENCE PID CURSOR` | it has reached this cursor, and may save it |
 //! | `stop ITEM WORKER FENCE PID CURSOR` | it has saved its last cursor |
 //! | `gossipctl: ITEM released` | the worker hands the item over, with its last cursor |
+//! | `gossipctl: ITEM acquired`, `gossipctl: ITEM lost: …` | a later release is not that of the last command's lease |
 //! | `remove ITEM` | the test is about to remove the item, which deletes its cursor |
 //!
 //! Other lines are the workers' messages.
@@ -54,6 +55,9 @@ impl<'a> Journal<'a> {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["remove", item] => journal.items.entry(item).or_default().removals += 1,
                 ["gossipctl:", item, "released"] => journal.items.entry(item).or_default().release(),
+                ["gossipctl:", item, "acquired" | "lost:", ..] => {
+                    journal.items.entry(item).or_default().stopped_at = None
+                }
                 [event @ ("start" | "work" | "stop"), item, worker, fence, pid, cursor] => {
                     let Ok(fence) = fence.parse() else { continue };
                     let command = Command { worker, fence, pid };
@@ -172,6 +176,18 @@ mod tests {
             let found = problems(&CORRECT.replace(correct, wrong), true);
             assert!(found.len() == 1 && found[0].starts_with(message), "{message}: {found:?}");
         }
+    }
+
+    #[test]
+    fn a_release_of_a_later_lease_without_a_command_saves_no_cursor() {
+        let found = |between: &str| {
+            let stop = "work a x 4 11 c5; work a x 4 11 c6; stop a x 4 11 c6";
+            problems(&format!("{CORRECT}; {stop}; {between}; gossipctl: a released; start a y 6 22 c5"), true).len()
+        };
+        assert_eq!(
+            ["gossipctl: a lost: expired", "gossipctl: a acquired", "gossipctl: b acquired"].map(found),
+            [0, 0, 1]
+        );
     }
 
     #[test]
