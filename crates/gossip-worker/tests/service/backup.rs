@@ -245,7 +245,7 @@ async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_serv
     assert!(shard.lease.is_some(), "{shard:?}");
 }
 
-/// Prints the figures in `docs/performance.md`. It is slow and asserts no time, so it only runs on request.
+/// Prints the times of a backup and a restore. It is slow and asserts no time, so it only runs on request.
 #[tokio::test]
 #[ignore = "measures: run it with --release --ignored --nocapture"]
 async fn measure_a_backup_of_100_000_shards_under_load() {
