@@ -45,9 +45,9 @@ struct Balancer {
 }
 
 impl Balancer {
-    async fn to(node: &Node) -> Balancer {
+    async fn to(address: &str) -> Balancer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let target = Arc::new(Mutex::new(node.address.clone()));
+        let target = Arc::new(Mutex::new(address.to_owned()));
         let (count, connections) = watch::channel(0);
         let balancer = Balancer { address: listener.local_addr().unwrap().to_string(), target, connections };
         let target = Arc::clone(&balancer.target);
@@ -66,7 +66,7 @@ impl Balancer {
     /// Returns a client that is connected to `first`, while new connections reach a healthy node.
     async fn client_left_at(first: &Node, attempt: Duration) -> Client {
         let healthy = Node::start(vec![]).await;
-        let balancer = Balancer::to(first).await;
+        let balancer = Balancer::to(&first.address).await;
         let client = client(&[&balancer.address], attempt);
         client.status().await.unwrap();
         *balancer.target.lock().unwrap() = healthy.address;
@@ -123,16 +123,15 @@ async fn behind_a_balancer_a_watch_leaves_a_node_that_has_fallen_behind() {
 
 #[tokio::test]
 async fn a_connection_that_awaits_its_first_response_is_replaced_only_if_there_is_no_other_endpoint() {
-    let (paused, healthy) = (Node::start(vec![]).await, Node::start(vec![]).await);
-    paused.hang();
-    paused.then(Reply::Never);
-    let balancers = [Balancer::to(&paused).await, Balancer::to(&paused).await];
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (silent, healthy) = (listener.local_addr().unwrap().to_string(), Node::start(vec![]).await);
+    let balancers = [Balancer::to(&silent).await, Balancer::to(&silent).await];
     let options = Options { deadline: ATTEMPT * 10, attempt: ATTEMPT, ..Options::default() };
     let with_two = Client::lazy(balancers.iter().map(|balancer| balancer.address.clone()).collect(), options).unwrap();
     acquire(&with_two, Duration::ZERO).await.unwrap_err();
     assert!(balancers.iter().all(|balancer| *balancer.connections.borrow() <= 1));
 
-    let mut only = Balancer::to(&paused).await;
+    let mut only = Balancer::to(&silent).await;
     let with_one = client(&[&only.address], ATTEMPT);
     let switch = async {
         only.connections.wait_for(|connections| *connections > 0).await.unwrap();
@@ -156,7 +155,7 @@ async fn a_watch_of_a_quiet_run_survives_restarts_that_are_hours_apart() {
     const RESTARTS: usize = 4;
     let stopping = Reply::Refuse(ErrorDetail { retry_after: Some(HOUR), ..ErrorDetail::new("STOPPING", "test") });
     let node = Node::start(vec![stopping; RESTARTS]).await;
-    let mut balancer = Balancer::to(&node).await;
+    let mut balancer = Balancer::to(&node.address).await;
     let watch = tokio::spawn(changes(client(&[&balancer.address], LONG)));
     for restart in 1..=RESTARTS {
         // The client opens a new connection when it starts to wait for the retry delay.
