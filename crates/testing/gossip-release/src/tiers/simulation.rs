@@ -29,11 +29,12 @@ struct Level {
     reasons: Vec<String>,
 }
 
-/// Each fault level has its own process, so a crash in one does not lose the results of the others.
+/// Each fault level has its own process and step, so a crash or an interruption does not lose the results of the others.
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let settings = record.settings;
     let seconds = (settings.simulation_seconds / plan::LEVELS.len() as u64).max(1);
-    for level in plan::LEVELS.into_iter().take_while(|_| !process::is_interrupted()) {
+    let steps = plan::LEVELS.map(|level| (format!("simulation-{level}"), level));
+    record.steps(steps.into(), |record, level| {
         let seed = plan::seed_for(&settings.master_seed, ["simulation", level]);
         let log = format!("simulation-{level}.log");
         let file = record.new_path(&format!("simulation-{level}.json"))?;
@@ -43,9 +44,8 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
         command.arg("--any-coverage").env("SIM_RESULT_FILE", &file);
         let exit = process::run_logged(command, &record.new_path(&log)?)?;
         let rows = process::read_result(&file).map(|Sweep { levels }| levels.into_iter().map(row).collect());
-        record.add_result(Tier::Simulation, exit, &log, rows)?;
-    }
-    Ok(())
+        record.add_result(Tier::Simulation, exit, &log, rows)
+    })
 }
 
 fn row(Level { level, verdict, first_seed, seeds, applies, seconds, unreached, reasons }: Level) -> Row {

@@ -55,3 +55,14 @@ fn a_sweep_that_ran_nothing_is_unknown() {
     checkout.expect(2, "tools/nightly simulation");
     checkout.assert_row("simulation|*|unknown|#|-|exit 0, and nothing was run; *");
 }
+
+#[test]
+fn a_resumed_sign_off_repeats_only_the_unfinished_levels() {
+    let checkout = Checkout::new();
+    let interrupt_second = "echo $3 >>levels; [[ $(wc -l <levels) != 2 ]] || kill -KILL $PPID";
+    shorten(&checkout, "\"$@\" --unjudged", interrupt_second);
+    checkout.expect(137, "tools/signoff 1 simulation; exit $?");
+    checkout.expect(2, "tools/signoff 1 simulation");
+    assert_eq!(checkout.read("levels"), "1\n2\n2\n3\n");
+    assert_eq!(checkout.rows_in("target/signoff/1").len(), 3);
+}
