@@ -190,7 +190,7 @@ impl<M: StateMachine> Group<M> {
             self.dispatch(input);
         }
         self.check_speed();
-        self.sample_commit();
+        self.sample_health();
         self.drive();
     }
 

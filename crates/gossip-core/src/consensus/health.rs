@@ -18,6 +18,10 @@ use crate::time::Time;
 /// A node is unhealthy if it has been silent for this long, or lacks an entry that has been committed for this long.
 const MAX_DELAY: Duration = Duration::from_millis(1_500);
 
+/// After a long time without a leader, a follower stays unhealthy for this long. The first messages may be old ones that TCP
+/// retransmits after a partition, and those say that the follower keeps up.
+const RECOVERY_DELAY: Duration = Duration::from_millis(500);
+
 /// The usual lag of a follower under load, in entries.
 const MAX_LAG: u64 = 1_000;
 
@@ -30,6 +34,10 @@ pub(super) struct Health {
     leader_commit: u64,
     /// The leader's last message said that this node is unhealthy.
     is_unhealthy: bool,
+    /// When this node last led, or received a leader's message.
+    last_with_leader: Option<Time>,
+    /// The end of the last [`RECOVERY_DELAY`].
+    recovery_end: Option<Time>,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -58,8 +66,11 @@ impl<M: StateMachine> Group<M> {
         keeps_up && self.was_heard_within(id, self.max_delay())
     }
 
-    /// Records the commit index. Followers do so too, because they may become the leader.
-    pub(super) fn sample_commit(&mut self) {
+    /// Records the commit index, and whether this node leads. Followers need the index too, because they may become the leader.
+    pub(super) fn sample_health(&mut self) {
+        if self.leads() {
+            self.health.last_with_leader = Some(self.now);
+        }
         let (now, delay, commit) = (self.now, self.max_delay(), self.raft.raft.raft_log.committed);
         let commits = &mut self.health.commits;
         if commits.back().is_none_or(|(_, last)| *last < commit) {
@@ -90,6 +101,11 @@ impl<M: StateMachine> Group<M> {
             _ => return,
         };
         self.health.leader_commit = self.health.leader_commit.max(commit);
-        self.health.is_unhealthy = is_unhealthy && rules::accepts_health_report(self.planted);
+        let previous = self.health.last_with_leader.replace(self.now);
+        if previous.is_some_and(|at| at + self.max_delay() <= self.now) {
+            self.health.recovery_end = Some(self.now + RECOVERY_DELAY);
+        }
+        let is_recovering = self.health.recovery_end.is_some_and(|end| self.now < end);
+        self.health.is_unhealthy = (is_unhealthy || is_recovering) && rules::accepts_health_report(self.planted);
     }
 }

@@ -96,3 +96,34 @@ fn a_follower_of_an_older_leader_is_ready_without_a_report() {
     net.input(follower, Input::Message(Box::new(plain)));
     assert!(net.group(follower).status().ready);
 }
+
+/// TCP delivers the messages from the start of a partition when it next retransmits, long after they were sent.
+#[test]
+fn old_messages_after_a_partition_do_not_make_a_node_ready() {
+    for was_leader in [false, true] {
+        let (mut net, leader, follower) = cluster(6);
+        let isolated = if was_leader { leader } else { follower };
+        net.isolate(isolated);
+        net.run(SECOND * 3);
+        let from = net.leader().unwrap();
+        let term = net.group(from).status().term;
+        let old = Message { msg_type: MessageType::MsgHeartbeat, to: isolated, from, term, ..Message::default() };
+        for _ in 0..3 {
+            net.input(isolated, Input::Message(Box::new(old.clone())));
+            assert_eq!((net.group(isolated).leader(), net.group(isolated).status().ready), (Some(from), false));
+            net.run(STEP);
+        }
+        net.cut.clear();
+        net.run(SECOND);
+        assert_eq!(state(&net, isolated), (true, Some(3)));
+    }
+}
+
+#[test]
+fn all_nodes_are_ready_right_after_a_handover() {
+    let (mut net, leader, follower) = cluster(7);
+    net.change(leader, Change::TransferLeader { to: Some(format!("n{follower}")) });
+    net.run(STEP * 4);
+    assert_eq!(net.leader(), Some(follower));
+    assert!((1..=3).all(|id| net.group(id).status().ready));
+}
