@@ -13,10 +13,15 @@ mod unanswered;
 mod uncertainty;
 
 use crate::facts::is_of_service;
-use crate::findings::{Broken, Findings};
+use crate::findings::{Broken, Findings, Validity};
 use crate::history::{Call, HistoryError, Op, calls};
 use crate::service::{Mismatch, Missing};
+use lost::Excluded;
 use play::Replayer;
+
+/// The limits for all replays of one history. It is replayed again only if a guess about an unanswered call was contradicted.
+const MAX_REPLAYS: usize = 200;
+const MAX_TRIALS: usize = 10 * lost::TRIALS;
 
 struct Found<'a> {
     calls: &'a [Call<'a>],
@@ -66,7 +71,21 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     events::order(&events, &calls, rates_are_sane, &mut found);
     refused::check(&calls, &mut found);
     let unanswered = unanswered::by_run(&calls, &events)?;
-    let mut play = Replayer::new(&calls);
-    let unsure = play.all(&events, &unanswered, &mut found)?;
-    Ok(Some(Findings { broken: found.broken, unsure, count: events.len() as u64, counts: play.counts }))
+    let mut excluded = Excluded::default();
+    let (mut first, mut trials) = (None, 0);
+    for _ in 0..MAX_REPLAYS {
+        let mut play = Replayer::new(&calls, &excluded);
+        let unsure = play.all(&events, &unanswered, &mut found)?;
+        let Replayer { counts, trials_used, wrong_guess, .. } = play;
+        let broken = std::mem::take(&mut found.broken);
+        let findings = Findings { broken, unsure, count: events.len() as u64, counts };
+        if findings.validity() != Validity::Unknown {
+            return Ok(Some(findings));
+        }
+        first.get_or_insert(findings);
+        trials += trials_used;
+        let Some(guess) = wrong_guess.filter(|_| trials < MAX_TRIALS) else { break };
+        excluded.add(guess);
+    }
+    Ok(first)
 }

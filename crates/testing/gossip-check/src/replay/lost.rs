@@ -1,7 +1,12 @@
 //! Infers the log positions of unanswered calls. Recorders retry, so few calls stay unanswered. Each of these may or may not have
 //! taken effect. The replay tries applying them just before the first response that the model cannot explain otherwise.
 //!
+//! Several calls may explain one response, for example all attempts to acquire a shard. If a later response contradicts the
+//! choice, the history is replayed again without it.
+//!
 //! The search is incomplete, so its failure is no evidence of a violation. Only [`super::uncertainty`] decides that.
+
+use std::collections::BTreeSet;
 
 use super::events::Event;
 use super::play::Replayer;
@@ -16,13 +21,42 @@ pub(super) const TRIALS: usize = 2_000;
 /// The trials that each response gets even if others have used up the maximum.
 const RESERVED_TRIALS: usize = 10;
 
+/// An unanswered call that the replay has applied.
+#[derive(Clone, Debug)]
+pub(super) struct Guess {
+    /// The call was applied to explain an event with this log index.
+    index: u64,
+    run: Id,
+    op_id: Id,
+    shard: Option<Id>,
+}
+
+/// The guess that most likely caused an unexplained response: the last one with its op id, or else on its shard, or else in its run.
+pub(super) fn likely_cause(guesses: &[Guess], run: &str, op_id: Option<&str>, shard: Option<&str>) -> Option<Guess> {
+    let relevance = |guess: &&Guess| (op_id == Some(&guess.op_id), shard.is_some() && shard == guess.shard.as_deref());
+    guesses.iter().filter(|guess| &*guess.run == run).max_by_key(relevance).cloned()
+}
+
+/// The guesses that earlier replays contradicted, by log index and op id.
+#[derive(Debug, Default)]
+pub(super) struct Excluded(BTreeSet<(u64, Id)>);
+
+impl Excluded {
+    /// Later guesses are allowed again, because this one may have been the reason for their contradiction.
+    pub(super) fn add(&mut self, guess: Guess) {
+        self.0.retain(|(index, _)| *index <= guess.index);
+        self.0.insert((guess.index, guess.op_id));
+    }
+}
+
 /// Applies unanswered calls that explain the event, and the event itself. If it finds none, the model stays unchanged.
 pub(super) fn explain(
     play: &mut Replayer<'_>,
     event: &Event<'_>,
     unanswered: &[Unanswered],
 ) -> Result<bool, HistoryError> {
-    let fits = |open: &&Unanswered| open.after < event.index && open.sent <= event.to;
+    let is_excluded = |open: &Unanswered| play.excluded.0.contains(&(event.index, open.request.op_id.clone()));
+    let fits = |open: &&Unanswered| open.after < event.index && open.sent <= event.to && !is_excluded(open);
     let candidates: Vec<&Unanswered> = unanswered.iter().rev().filter(fits).collect();
     play.trials = play.trials.max(RESERVED_TRIALS);
     for depth in 1..=DEPTH {
@@ -54,9 +88,17 @@ fn try_with(
             logged.at.now = open.clock.max(previous.map_or(0, |lease| lease.deadline)).min(at.latest);
         }
         play.trials -= 1;
+        play.trials_used += 1;
         let before = play.service.clone();
         play.service.execute(&logged);
         if play.play(event)?.is_ok() || (depth > 1 && try_with(play, event, candidates, depth - 1)?) {
+            let shard = shard.or_else(|| request.mutation.shard().cloned());
+            play.guesses.push(Guess {
+                index: event.index,
+                run: request.run.clone(),
+                op_id: request.op_id.clone(),
+                shard,
+            });
             return Ok(true);
         }
         play.service = before;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::Found;
 use super::events::{Event, Kind};
-use super::lost;
+use super::lost::{self, Excluded, Guess};
 use super::unanswered::RunLog;
 use super::uncertainty::{Step, Uncertainty};
 use crate::history::{Call, HistoryError, Name, Value};
@@ -34,10 +34,15 @@ pub(super) struct Replayer<'a> {
     has_open_calls: bool,
     /// The remaining number of attempts to apply unanswered calls.
     pub(super) trials: usize,
+    pub(super) trials_used: usize,
+    pub(super) guesses: Vec<Guess>,
+    pub(super) excluded: &'a Excluded,
+    /// The guess that most likely caused the first unexplained response.
+    pub(super) wrong_guess: Option<Guess>,
 }
 
 impl<'a> Replayer<'a> {
-    pub(super) fn new(calls: &'a [Call<'a>]) -> Self {
+    pub(super) fn new(calls: &'a [Call<'a>], excluded: &'a Excluded) -> Self {
         Replayer {
             calls,
             service: Service::default(),
@@ -48,6 +53,10 @@ impl<'a> Replayer<'a> {
             counts: BTreeMap::new(),
             has_open_calls: false,
             trials: lost::TRIALS,
+            trials_used: 0,
+            guesses: Vec::new(),
+            excluded,
+            wrong_guess: None,
         }
     }
 
@@ -99,7 +108,11 @@ impl<'a> Replayer<'a> {
                 uncertainty.note_guess(&self.service, &run);
                 continue;
             } else {
-                unsure.push(format!("{run} from entry {} on", event.index));
+                if unsure.is_empty() {
+                    self.wrong_guess =
+                        lost::likely_cause(&self.guesses, &run, call.op_id().as_deref(), shard.as_deref());
+                }
+                unsure.push(format!("{run} from entry {} on ({}: {})", event.index, call.f(), why.what));
             }
             self.left.insert(run);
         }

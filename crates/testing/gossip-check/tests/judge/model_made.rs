@@ -142,6 +142,33 @@ fn the_search_passes_whichever_responses_are_lost() {
     }
 }
 
+/// The first response after the grant may fit both calls. Only a later one shows which took effect.
+#[test]
+fn the_replay_finds_which_of_two_unanswered_grants_took_effect() {
+    let mut refuted = 0;
+    for seed in 0..100 {
+        let mut ops = history(seed);
+        ops.truncate(ops.len() - 2);
+        let Some(at) = ops.iter().position(|op| op.f == "acquire" && op.typ == OpType::Ok) else { continue };
+        let unanswered = |invoke: Op| [invoke.clone(), Op { typ: OpType::Info, ..invoke }];
+        let granted = ops[at - 1].clone();
+        let rival = |name: &str| Op {
+            value: granted.value.clone().with("worker", name).with("op-id", name),
+            ..granted.clone()
+        };
+        let verdict = |calls: [Op; 2]| {
+            let mut ops = ops.clone();
+            ops.splice(at - 1..=at, calls.into_iter().flat_map(unanswered));
+            number(&mut ops);
+            judged(&ops, true)
+        };
+        let correct = verdict([granted.clone(), rival("a")]);
+        assert_eq!(correct.validity, Validity::True, "seed {seed}: {:?}", correct.linearizability);
+        refuted += usize::from(verdict([rival("a"), rival("b")]).validity != Validity::True);
+    }
+    assert!(refuted > 50, "only {refuted} histories without the granted call did not pass");
+}
+
 /// Corrupts the response that `pick` chooses in each history. Both the replay and the search must report it under `id`.
 fn assert_violates(id: &str, what: &str, pick: impl Fn(&[Op]) -> Option<usize>, corrupt: impl Fn(&mut Op)) {
     let mut tried = 0;
