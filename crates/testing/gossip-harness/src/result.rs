@@ -82,7 +82,7 @@ pub struct RunResult {
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
     pub failed_checkers: Vec<String>,
-    /// The number of comparisons that each check made, by id.
+    /// The number of comparisons that each check made, by id. `L` is linearizability.
     pub checks: BTreeMap<String, u64>,
     /// The longest time in which writes were sent and none was acknowledged, in seconds. Absent if no write completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -106,6 +106,8 @@ impl RunResult {
     /// The result of a run that was checked.
     pub fn new(run: &RunInfo, verdict: &Verdict) -> Self {
         let violated = violated(verdict);
+        let checks = verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count));
+        let linearizability = verdict.linearizability.as_ref().map(|found| ("L".to_owned(), found.count));
         let checkers = [verdict.own_checker().as_slice(), &verdict.checkers].concat();
         RunResult {
             verdict: verdict.validity.into(),
@@ -114,7 +116,7 @@ impl RunResult {
             nodes: run.nodes.len(),
             seed: run.seed,
             reproduction: run.repro.clone(),
-            checks: verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count)).collect(),
+            checks: checks.chain(linearizability).collect(),
             longest_outage_s: verdict
                 .availability
                 .longest_outage()

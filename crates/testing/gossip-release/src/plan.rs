@@ -1,5 +1,6 @@
 //! The runs that the nightly executes and a sign-off requires, and their seeds.
 
+use gossip_check::invariants::Invariant;
 use gossip_harness::mutants::{self, Planted};
 use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
@@ -16,6 +17,13 @@ pub(crate) const RELEASED_WORKER: &str = "target/released/gossip-worker";
 
 /// The minimum seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
 const UPGRADE_SECONDS: u64 = 60;
+
+/// The id and title of each guarantee that the local tier and Jepsen must check.
+pub(crate) fn guarantees() -> impl Iterator<Item = (&'static str, &'static str)> {
+    use Invariant::{A1, A2, A3, A4, G2};
+    let invariants = Invariant::CATALOGUE.into_iter().chain([G2, A1, A2, A3, A4]);
+    [("L", "Linearizability")].into_iter().chain(invariants.map(|of| (of.id(), of.title())))
+}
 
 /// One test run, on local processes or with Jepsen.
 #[derive(Clone, Debug)]

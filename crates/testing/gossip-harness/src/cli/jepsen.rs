@@ -339,6 +339,14 @@ mod tests {
     }
 
     #[test]
+    fn the_result_counts_the_checks_of_linearizability() {
+        let request = r#":process 0 :f :acquire :time 3 :value {:run "r" :shard "s" :worker "w" :op-id "1""#;
+        let history = format!("{HISTORY}{{:type :invoke {request}}}}}\n{{:type :ok {request} :fence 1}}}}\n");
+        let checks = judged_with(Some(&history), "").2.checks;
+        assert!(checks["L"] > 0, "{checks:?}");
+    }
+
+    #[test]
     fn run_edn_selects_the_criteria_and_whether_a_scan_is_required() {
         let reasons = |more: &str| judged_with(Some(HISTORY), more).2.reasons.join("\n");
         assert!(reasons("").contains("delete-run") && !reasons("").contains("S9"));

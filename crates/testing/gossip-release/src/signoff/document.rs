@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use gossip_check::invariants::Invariant;
 use gossip_harness::coverage;
 use gossip_harness::result::Status;
 
 use crate::environment::{self, Facts};
+use crate::plan;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
 
@@ -71,10 +71,8 @@ impl Document<'_> {
     }
 
     fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use Invariant::{A1, A2, A3, A4, G2};
         writeln!(f, "\n## Guarantees\n\n| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
-        let invariants = Invariant::CATALOGUE.into_iter().chain([G2, A1, A2, A3, A4]);
-        for (id, title) in [("L", "Linearizability")].into_iter().chain(invariants.map(|of| (of.id(), of.title()))) {
+        for (id, title) in plan::guarantees() {
             let sum = |tier| self.counts(tier, id).map(|(count, _)| count).fold(0, u64::saturating_add);
             let [local, jepsen] = CLUSTER_TIERS.map(sum);
             writeln!(f, "| {id} {title} | {local} | {jepsen} |")?;
@@ -96,6 +94,7 @@ impl fmt::Display for Document<'_> {
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
+        writeln!(f, "\nAn outage includes any time without a healthy majority. A1 bounds the rest.")?;
         for (title, lines) in [
             ("Not valid", &self.list(|row| row.verdict.status().is_some_and(|status| status != Status::Pass))[..]),
             ("Not run, so the result is at best unknown", self.gaps),

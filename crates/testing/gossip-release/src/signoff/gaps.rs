@@ -27,6 +27,14 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
         for (kind, names) in missing(tier, &ran).into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
+        if matches!(tier, Tier::Local | Tier::Jepsen) {
+            let is_checked =
+                |id: &str| ran.iter().flat_map(|row| row.counts()).any(|(of, count)| of == id && count > 0);
+            let unchecked: Vec<&str> = plan::guarantees().map(|(id, _)| id).filter(|id| !is_checked(id)).collect();
+            if !unchecked.is_empty() {
+                add(format!("guarantees that no run checked: {}", unchecked.join(", ")));
+            }
+        }
         if tier == Tier::Local {
             let counts = rows::local_counts(ran);
             let events = Event::ALL.iter().map(|event| event.name());

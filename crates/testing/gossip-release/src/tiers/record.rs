@@ -47,6 +47,9 @@ impl<'a> Record<'a> {
         ensure!(finished <= rows.len(), "{} lacks rows of finished steps", rows::FILE);
         let unfinished = rows.split_off(finished);
         rows.extend(unfinished.into_iter().filter(|row| row.verdict.status() == Some(Status::Fail)));
+        // The machine or its tools may have changed since the interruption.
+        facts.0.extend(Facts::of_this_machine()?.0);
+        facts.0 = rows::distinct(facts.0);
         facts.add("resumed", environment::now());
         Ok(Record { settings, facts, rows, steps, finished: false })
     }

@@ -30,6 +30,10 @@ fn passed() -> Checkout {
     for event in Event::ALL {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
     }
+    for tier in ["local", "jepsen"] {
+        let checks = "L 7, S2 1, S3 1, S4 1, S5 1, S6 1, S7 1, S8 1, S9 1, G1 1, G2 1, A1 1, A2 1, A3 1, A4 1";
+        rows += &format!("{tier}\tcrash-recovery\tkill\t3\t1\tvalid\t1\t{checks}\t-\t-\n");
+    }
     for entry in coverage::missing(&Default::default()) {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {entry} 2\t-\t-\n").repeat(2);
     }
@@ -58,7 +62,7 @@ fn a_sign_off_with_every_run_is_valid() {
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
         &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
         "| longest outage | 2.5 s: local, * under combined |",
-        &format!("| L Linearizability | {} | 0 |", 6 * Kind::ALL.len()),
+        &format!("| L Linearizability | {} | 7 |", 6 * Kind::ALL.len() + 7),
         "| java in control | openjdk 21.0 |",
         "| test | 1 valid | 1 |",
         "| LockService/Lock | 4 | - |",
@@ -87,6 +91,8 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
             2,
             "- tier local: RPCs and reasons that no run covered: RunService/WatchRun, NOT_OWNER",
         ),
+        (r"/^jepsen/s/L 7, //", 2, "- tier jepsen: guarantees that no run checked: L"),
+        (r"/^local/s/A2 1, A3 1/A2 0/", 2, "- tier local: guarantees that no run checked: A2, A3"),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
         (r"/^jepsen\tlock\tclock-skew\t/d", 2, "- tier jepsen: 1 pairs of * without a run: lock clock-skew"),
         (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 2 pairs of *: * slow-disk, * slow-disk"),
@@ -184,10 +190,12 @@ fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
             let output = checkout.expect(254, &format!("{other} {signoff}"));
             assert!(output.contains("the interrupted sign-off has master seed 7"), "{output}");
         }
+        checkout.script("path/gnuplot", "echo gnuplot 99.1");
         let output = checkout.expect(final_code, &format!("NIGHTLY_SEED= {signoff}"));
         assert_line(&output, "step 2 of 3; this tier needs about 1m more");
         assert_eq!(["none", "membership", "combined"].map(|nemesis| calls(&checkout, nemesis)), [1, 2, 1]);
         assert_line(&document(&checkout), "| master seed | 7 |");
+        assert_line(&document(&checkout), "| gnuplot | *; gnuplot 99.1 |");
         let failure = if final_code == 1 { ", 1 INVALID" } else { "" };
         assert_line(&document(&checkout), &format!("| jepsen | 3 valid{failure} |*"));
         assert!(!document(&checkout).contains("did not finish") && !document(&checkout).contains("interrupted"));
