@@ -151,10 +151,10 @@ pub(crate) fn earlier_attempt(reason: &str) -> String {
     format!("{REPEATED} ({reason})")
 }
 
-/// The sums of the local runs' [counts](check_counts).
-pub(crate) fn local_counts<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Counts {
+/// The sums of the [counts](check_counts) of a tier's runs.
+pub(crate) fn total_counts<'a>(tier: Tier, rows: impl IntoIterator<Item = &'a Row>) -> Counts {
     let mut sums = Counts::new();
-    for (name, count) in rows.into_iter().filter(|row| row.tier == Tier::Local).flat_map(Row::counts) {
+    for (name, count) in rows.into_iter().filter(|row| row.tier == tier).flat_map(Row::counts) {
         let sum = sums.entry(name.into()).or_default();
         *sum = sum.saturating_add(count);
     }
@@ -221,7 +221,7 @@ pub(crate) fn sections(rows: &[Row]) -> String {
             );
         }
         if tier == Tier::Local {
-            let _ = write!(text, "\n### Contract coverage\n\n{}", coverage::table(&local_counts(rows)));
+            let _ = write!(text, "\n### Contract coverage\n\n{}", coverage::table(&total_counts(tier, rows)));
         }
     }
     text

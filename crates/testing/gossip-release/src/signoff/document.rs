@@ -5,13 +5,11 @@ use std::fmt;
 use gossip_harness::coverage;
 use gossip_harness::result::Status;
 
+use super::CLUSTER_TIERS;
 use crate::environment::{self, Facts};
 use crate::plan;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
-
-/// The tiers that run real nodes.
-const CLUSTER_TIERS: [Tier; 2] = [Tier::Local, Tier::Jepsen];
 
 #[derive(Debug)]
 pub(super) struct Document<'a> {
@@ -72,9 +70,9 @@ impl Document<'_> {
 
     fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n## Guarantees\n\n| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
+        let totals = CLUSTER_TIERS.map(|tier| rows::total_counts(tier, self.rows));
         for (id, title) in plan::guarantees() {
-            let sum = |tier| self.counts(tier, id).map(|(count, _)| count).fold(0, u64::saturating_add);
-            let [local, jepsen] = CLUSTER_TIERS.map(sum);
+            let [local, jepsen] = totals.each_ref().map(|counts| counts.get(id).unwrap_or(&0));
             writeln!(f, "| {id} {title} | {local} | {jepsen} |")?;
         }
         Ok(())
@@ -90,7 +88,7 @@ impl fmt::Display for Document<'_> {
         }
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
         writeln!(f, "| longest outage | {} |", self.longest_outage())?;
-        let coverage = coverage::summary(&rows::local_counts(self.rows));
+        let coverage = coverage::summary(&rows::total_counts(Tier::Local, self.rows));
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;

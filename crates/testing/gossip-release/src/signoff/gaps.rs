@@ -4,6 +4,7 @@ use gossip_harness::coverage;
 use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
 
+use super::CLUSTER_TIERS;
 use crate::plan::{self, Run};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
@@ -27,22 +28,16 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
         for (kind, names) in missing(tier, &ran).into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
-        if matches!(tier, Tier::Local | Tier::Jepsen) {
-            let is_checked =
-                |id: &str| ran.iter().flat_map(|row| row.counts()).any(|(of, count)| of == id && count > 0);
-            let unchecked: Vec<&str> = plan::guarantees().map(|(id, _)| id).filter(|id| !is_checked(id)).collect();
-            if !unchecked.is_empty() {
-                add(format!("guarantees that no run checked: {}", unchecked.join(", ")));
+        if CLUSTER_TIERS.contains(&tier) {
+            let counts = rows::total_counts(tier, ran);
+            let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
+            let unchecked = plan::guarantees().map(|(id, _)| id).filter(is_zero).collect();
+            let mut lists: Vec<(&str, Vec<&str>)> = vec![("guarantees that no run checked", unchecked)];
+            if tier == Tier::Local {
+                let unreached = Event::ALL.iter().map(|event| event.name()).filter(is_zero).collect();
+                lists.push(("rare events that no run reached", unreached));
+                lists.push(("RPCs and reasons that no run covered", coverage::missing(&counts)));
             }
-        }
-        if tier == Tier::Local {
-            let counts = rows::local_counts(ran);
-            let events = Event::ALL.iter().map(|event| event.name());
-            let unreached = events.filter(|event| counts.get(*event).is_none_or(|count| *count == 0)).collect();
-            let lists: [(&str, Vec<&str>); 2] = [
-                ("rare events that no run reached", unreached),
-                ("RPCs and reasons that no run covered", coverage::missing(&counts)),
-            ];
             for (kind, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
                 add(format!("{kind}: {}", names.join(", ")));
             }
