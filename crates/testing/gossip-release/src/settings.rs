@@ -29,6 +29,9 @@ pub(crate) enum Tier {
 }
 
 impl Tier {
+    /// The tiers that run real nodes.
+    pub(crate) const WITH_CLUSTER: [Tier; 2] = [Tier::Local, Tier::Jepsen];
+
     pub(crate) const ALL: [Tier; 11] = [
         Tier::Test,
         Tier::Compatibility,

@@ -17,9 +17,6 @@ use crate::settings::{self, BadInput, Selection, Settings, Tier};
 use crate::tiers::Record;
 use crate::{nightly, process};
 
-/// The tiers that run real nodes.
-const CLUSTER_TIERS: [Tier; 2] = [Tier::Local, Tier::Jepsen];
-
 /// The command line of a sign-off.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -5,7 +5,6 @@ use std::fmt;
 use gossip_harness::coverage;
 use gossip_harness::result::Status;
 
-use super::CLUSTER_TIERS;
 use crate::environment::{self, Facts};
 use crate::plan;
 use crate::rows::{self, Row, Verdict};
@@ -56,21 +55,21 @@ impl Document<'_> {
     }
 
     fn longest_outage(&self) -> String {
-        let outages = CLUSTER_TIERS.into_iter().flat_map(|tier| self.counts(tier, rows::OUTAGE_MS));
+        let outages = Tier::WITH_CLUSTER.into_iter().flat_map(|tier| self.counts(tier, rows::OUTAGE_MS));
         outages.max_by_key(|(ms, _)| *ms).map_or("not measured".into(), |(ms, row)| {
             format!("{:.1} s: {}, {} under {}", ms as f64 / 1000.0, row.tier.name(), row.what, row.nemesis)
         })
     }
 
     fn runs(&self) -> String {
-        let runs = self.rows.iter().filter(|row| CLUSTER_TIERS.contains(&row.tier) && !row.seed.is_empty());
+        let runs = self.rows.iter().filter(|row| Tier::WITH_CLUSTER.contains(&row.tier) && !row.seed.is_empty());
         let repeats: usize = runs.clone().map(|row| row.note.matches(rows::REPEATED).count()).sum();
         format!("{}, and {repeats} more to repeat an unknown verdict", runs.count())
     }
 
     fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n## Guarantees\n\n| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
-        let totals = CLUSTER_TIERS.map(|tier| rows::total_counts(tier, self.rows));
+        let totals = Tier::WITH_CLUSTER.map(|tier| rows::total_counts(tier, self.rows));
         for (id, title) in plan::guarantees() {
             let [local, jepsen] = totals.each_ref().map(|counts| counts.get(id).unwrap_or(&0));
             writeln!(f, "| {id} {title} | {local} | {jepsen} |")?;

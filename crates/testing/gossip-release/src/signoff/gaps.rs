@@ -4,7 +4,6 @@ use gossip_harness::coverage;
 use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
 
-use super::CLUSTER_TIERS;
 use crate::plan::{self, Run};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
@@ -28,7 +27,7 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
         for (kind, names) in missing(tier, &ran).into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
-        if CLUSTER_TIERS.contains(&tier) {
+        if Tier::WITH_CLUSTER.contains(&tier) {
             let counts = rows::total_counts(tier, ran);
             let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
             let unchecked = plan::guarantees().map(|(id, _)| id).filter(is_zero).collect();
