@@ -270,6 +270,8 @@ impl World {
                     self.check_availability();
                     self.watch_phase();
                 }
+                // A disk that fills up while its node is down stays full. Once all nodes are down, no event ends the fault phase.
+                None if self.finish.is_none() && !self.options.liveness => self.heal(),
                 None => self.fail_empty_queue(),
             }
         }

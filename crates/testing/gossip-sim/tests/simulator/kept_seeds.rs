@@ -112,3 +112,9 @@ mod mutants {
         assert!(missed.is_empty(), "these seeds no longer reach their bug; find new ones:\n{}", missed.join("\n"));
     }
 }
+
+/// In this seed every node's disk is full and the workers have finished, so the event queue empties before the fault phase ends.
+#[test]
+fn the_fault_phase_ends_although_no_node_is_running() {
+    assert_eq!(run(&Plan::new(2_096_255_328, AllFaults, Length::Normal)).violation, None);
+}
