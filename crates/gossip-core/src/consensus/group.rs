@@ -323,7 +323,9 @@ impl<M: StateMachine> Group<M> {
                 let elapsed = &mut self.raft.raft.election_elapsed;
                 *elapsed = (*elapsed).min(self.config.election_ticks);
             }
-            if !self.awaits_slow_votes() {
+            if self.awaits_slow_votes() {
+                self.repeat_vote_requests();
+            } else {
                 self.raft.tick();
             }
             self.reset_election_timeout();

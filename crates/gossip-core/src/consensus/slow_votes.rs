@@ -3,9 +3,13 @@
 //! A candidate syncs its term before it asks for votes, and each voter syncs its vote before it responds. If the election timer
 //! kept running, every candidate would give up before its votes arrived. So a node without a leader stops that timer while its
 //! own vote is being synced, and then for as long as the other votes are likely to take. Only timing changes.
+//!
+//! A vote that the network or a pause delayed looks like a slow disk too. So a candidate repeats its requests while it waits,
+//! and a lost message costs one election timeout instead of the whole wait.
 
 use std::time::Duration;
 
+use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::group::Group;
@@ -27,6 +31,8 @@ pub(super) struct SlowVotes {
     durable: [Option<(u64, Time)>; 2],
     /// The longest time that a vote has taken, here or on another node.
     slowest: Duration,
+    /// When this node last repeated its vote requests.
+    repeated_at: Option<Time>,
 }
 
 impl SlowVotes {
@@ -60,12 +66,35 @@ impl<M: StateMachine> Group<M> {
             return false;
         }
         let is_slow = |time: Duration| time * SLOWDOWN > self.config.tick * self.config.election_ticks as u32;
+        // A pre-candidate has given up on the last election.
+        let may_succeed = self.raft.raft.state != StateRole::PreCandidate;
         match (votes.writing_since, votes.durable[0]) {
             (Some(since), _) => is_slow(self.now - since),
             (None, Some((_, at))) => {
-                is_slow(votes.slowest) && self.now < at + LONGEST_WAIT.min(votes.slowest * SLOWDOWN)
+                may_succeed && is_slow(votes.slowest) && self.now < at + LONGEST_WAIT.min(votes.slowest * SLOWDOWN)
             }
             (None, None) => false,
+        }
+    }
+
+    /// Asks again for the missing votes, once per election timeout. A request restarts its voter's election timer, so asking all
+    /// voters would prolong a split vote.
+    pub(super) fn repeat_vote_requests(&mut self) {
+        let (raft, votes) = (&mut self.raft.raft, &mut self.slow_votes);
+        let is_candidate = |(term, _): &(u64, Time)| raft.state == StateRole::Candidate && *term == raft.term;
+        let Some((term, asked)) = votes.durable[0].filter(is_candidate) else { return };
+        let last_asked = votes.repeated_at.map_or(asked, |at| at.max(asked));
+        if self.now < last_asked + self.config.tick * self.config.election_ticks as u32 {
+            return;
+        }
+        votes.repeated_at = Some(self.now);
+        let (index, log_term) = (raft.raft_log.last_index(), raft.raft_log.last_term());
+        let msg_type = MessageType::MsgRequestVote;
+        let request = Message { msg_type, from: self.id, term, index, log_term, ..Message::default() };
+        for &to in &self.conf_state.voters {
+            if !raft.prs().votes().contains_key(&to) {
+                raft.msgs.push(Message { to, ..request.clone() });
+            }
         }
     }
 }

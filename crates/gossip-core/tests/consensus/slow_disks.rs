@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use gossip_core::consensus::{Change, Config, Refusal};
+use gossip_core::consensus::{Change, Config, Input, Refusal, Role};
+use raft::eraftpb::MessageType;
 
 use crate::net::{Net, Reply};
 use crate::{NO_WAIT, SECOND};
@@ -73,6 +74,43 @@ fn a_leader_is_elected_on_disks_that_are_slower_than_the_election_timeout() {
             net.run(SECOND * 2 + Duration::from_millis(6 * sync));
             assert!(net.leader().is_some(), "{slow} of {nodes} nodes with syncs of {sync} ms, seed {seed}");
         }
+    }
+}
+
+/// After a late vote, the candidate expects slow disks. It must not spend that long waiting for a message that was lost.
+#[test]
+fn a_lost_message_after_a_late_vote_costs_one_election_timeout() {
+    for (lost_as, seed) in
+        [Role::PreCandidate, Role::Candidate].into_iter().flat_map(|role| (0..5).map(move |seed| (role, seed)))
+    {
+        let (mut net, old) = cluster(3, seed, SECOND / 5);
+        let (candidate, voter) = (old % 3 + 1, (old + 1) % 3 + 1);
+        let run_until_role = |net: &mut Net, role| {
+            let reached = (0..5_000).any(|_| {
+                net.run(Duration::from_micros(500));
+                net.group(candidate).status().role == role
+            });
+            assert!(reached, "seed {seed}: never a {role:?}");
+        };
+        // The voter's log is shorter, so only the candidate can win.
+        net.isolate(voter);
+        work(&mut net, SECOND / 10);
+        net.crash(old);
+        net.cut.clear();
+        run_until_role(&mut net, Role::Candidate);
+        net.delayed.insert((voter, candidate), Vec::new());
+        net.run(SECOND * 2);
+        let late = net.delayed.remove(&(voter, candidate)).unwrap();
+        let vote =
+            late.into_iter().find(|message| message.get_msg_type() == MessageType::MsgRequestVoteResponse).unwrap();
+        net.input(candidate, Input::Message(Box::new(vote)));
+
+        run_until_role(&mut net, lost_as);
+        net.isolate(candidate);
+        net.run(SECOND / 10);
+        net.cut.clear();
+        net.run(SECOND * 6 / 10);
+        assert_eq!(net.leader(), Some(candidate), "seed {seed}, lost as a {lost_as:?}");
     }
 }
 
