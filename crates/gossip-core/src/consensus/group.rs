@@ -1,6 +1,7 @@
 //! One Raft member: its state, and the handling of inputs.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use raft::eraftpb::{ConfState, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
@@ -450,6 +451,13 @@ impl<M: StateMachine> Group<M> {
 
     pub(super) fn member(&self, name: &str) -> Option<&Member> {
         self.members.nodes.iter().find(|m| m.name == name)
+    }
+}
+
+impl Config {
+    /// The shortest time without a leader after which a node starts an election.
+    pub fn election_timeout(&self) -> Duration {
+        self.tick * self.election_ticks as u32
     }
 }
 

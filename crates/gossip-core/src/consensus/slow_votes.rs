@@ -65,7 +65,7 @@ impl<M: StateMachine> Group<M> {
             *votes = SlowVotes::default();
             return false;
         }
-        let is_slow = |time: Duration| time * SLOWDOWN > self.config.tick * self.config.election_ticks as u32;
+        let is_slow = |time: Duration| time * SLOWDOWN > self.config.election_timeout();
         // A pre-candidate has given up on the last election.
         let may_succeed = self.raft.raft.state != StateRole::PreCandidate;
         match (votes.writing_since, votes.durable[0]) {
@@ -84,7 +84,7 @@ impl<M: StateMachine> Group<M> {
         let is_candidate = |(term, _): &(u64, Time)| raft.state == StateRole::Candidate && *term == raft.term;
         let Some((term, asked)) = votes.durable[0].filter(is_candidate) else { return };
         let last_asked = votes.repeated_at.map_or(asked, |at| at.max(asked));
-        if self.now < last_asked + self.config.tick * self.config.election_ticks as u32 {
+        if self.now < last_asked + self.config.election_timeout() {
             return;
         }
         votes.repeated_at = Some(self.now);

@@ -90,7 +90,7 @@ impl<M: StateMachine> Group<M> {
         let ahead = self.time_followers(done).map(|took| Ahead { since: now, took });
         write.first = write.first.or(ahead);
         write.majority = write.majority.or(ahead.filter(|_| committed > persisted));
-        let election_timeout = self.config.tick * self.config.election_ticks as u32;
+        let election_timeout = self.config.election_timeout();
         let min_wait = LONGEST_MIN_WAIT.min(election_timeout * MIN_WAIT);
         let hangs_at = |ahead: Ahead, least: Duration| {
             ahead.since + (ahead.took * (SLOWDOWN - 1)).max(least).min(min_wait * MAX_WAIT_FACTOR)

@@ -22,7 +22,7 @@ impl World {
                 continue;
             }
             let config = machine.config();
-            let timeout = config.tick * (2 * config.election_ticks as u32);
+            let timeout = config.election_timeout() * 2;
             let now = machine.clock.read(self.queue.now());
             let is_recent = |id| process.last_contact.get(id).is_some_and(|at| *at + timeout >= now);
             let reachable = voters.iter().filter(|id| **id == status.id || is_recent(*id)).count();
