@@ -62,7 +62,7 @@ bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and cloj
 nightly: ## The long tests of every tier, from one printed master seed (ARGS= tiers and filters)
 	tools/nightly $(ARGS)
 
-signoff: ## Before a release: every tier and make test, one document with each seed and verdict (VERSION=...)
+signoff: ## Before a release: make test and the long tests, with each seed and verdict in one document (VERSION=...)
 	tools/signoff "$(VERSION)" $(ARGS)
 
 dist: ## Archives, .deb packages, wheels and the image, in target/packages (ARGS= x86_64, aarch64, --no-image)

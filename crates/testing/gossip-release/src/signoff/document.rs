@@ -35,7 +35,10 @@ impl Document<'_> {
     fn caught(&self, tier: Tier) -> String {
         let bugs = self.rows.iter().filter(|row| row.tier == tier && matches!(row.verdict, Verdict::Mutant(_)));
         let caught = bugs.clone().filter(|row| row.verdict == Verdict::Mutant(Status::Pass));
-        format!("{} of {}", caught.count(), bugs.count())
+        match bugs.count() {
+            0 => "not run".into(),
+            planted => format!("{} of {planted}", caught.count()),
+        }
     }
 
     /// One line for each row that matches.
@@ -68,7 +71,11 @@ impl Document<'_> {
     }
 
     fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\n## Guarantees\n\n| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
+        writeln!(f, "\n## Guarantees\n")?;
+        if self.status() == Status::Fail {
+            writeln!(f, "**These counts include failed checks.** The failures are listed under *Not valid*.\n")?;
+        }
+        writeln!(f, "| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
         let totals = Tier::WITH_CLUSTER.map(|tier| rows::total_counts(tier, self.rows));
         for (id, title) in plan::guarantees() {
             let [local, jepsen] = totals.each_ref().map(|counts| counts.get(id).unwrap_or(&0));
@@ -82,6 +89,7 @@ impl fmt::Display for Document<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
         writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
+        writeln!(f, "| version of the programs | {} |", env!("CARGO_PKG_VERSION"))?;
         for name in [environment::COMMIT, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
@@ -91,7 +99,7 @@ impl fmt::Display for Document<'_> {
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
-        writeln!(f, "\nAn outage includes any time without a healthy majority. A1 bounds the rest.")?;
+        writeln!(f, "\nAn outage includes any time without a healthy majority. A1 limits the time with one.")?;
         for (title, lines) in [
             ("Not valid", &self.list(|row| row.verdict.status().is_some_and(|status| status != Status::Pass))[..]),
             ("Not run, so the result is at best unknown", self.gaps),
@@ -117,7 +125,8 @@ impl fmt::Display for Document<'_> {
         writeln!(
             f,
             "Each row below ends with the command that repeats it at this commit. Run it in the root of the checkout, with \
-             `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats all rows if the sizes above are set too.",
+             `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats all rows if you also set the sizes above, \
+             and add any tiers and filters that you selected.",
             self.fact(environment::MASTER_SEED),
             self.version
         )?;

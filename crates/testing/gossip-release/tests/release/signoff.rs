@@ -59,6 +59,7 @@ fn a_sign_off_with_every_run_is_valid() {
     let bugs = mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()).count();
     for line in [
         "| verdict | **valid** |",
+        concat!("| version of the programs | ", env!("CARGO_PKG_VERSION"), " |"),
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
         &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
         "| longest outage | 2.5 s: local, * under combined |",
@@ -124,6 +125,7 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         let document = checkout.read("signoff-1.md");
         assert_line(&document, line);
         assert_line(&document, if code == 1 { "| verdict | **INVALID** |" } else { "| verdict | **unknown** |" });
+        assert_eq!(document.contains("These counts include failed checks"), code == 1, "{edit}");
     }
 }
 
@@ -147,7 +149,9 @@ fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
 fn a_sign_off_without_the_long_runs_is_unknown() {
     let checkout = jepsen_stub::checkout();
     checkout.expect(2, "NIGHTLY_LONG_LIMIT= tools/signoff 1 jepsen");
-    assert_line(&checkout.read("signoff-1.md"), "- tier jepsen: 2 pairs under long load without a run: *");
+    let document = checkout.read("signoff-1.md");
+    assert_line(&document, "- tier jepsen: 2 pairs under long load without a run: *");
+    assert_line(&document, "| planted bugs caught, Jepsen tier | not run |");
 }
 
 #[test]
