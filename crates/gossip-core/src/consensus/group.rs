@@ -235,7 +235,7 @@ impl<M: StateMachine> Group<M> {
 
     /// The current leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
-        Some(self.raft.raft.leader_id).filter(|id| *id != raft::INVALID_ID)
+        Some(self.raft.raft.leader_id).filter(|id| *id != raft::INVALID_ID && !self.is_leader_silent())
     }
 
     /// The current term, if this node is its leader.
@@ -330,6 +330,7 @@ impl<M: StateMachine> Group<M> {
                 self.raft.tick();
             }
             self.reset_election_timeout();
+            self.count_silent_tick();
             self.promote_learner();
             self.expire_snapshot_transfers();
             self.check_disk();

@@ -36,6 +36,8 @@ pub(super) struct Health {
     is_unhealthy: bool,
     /// When this node last led, or received a leader's message.
     last_with_leader: Option<Time>,
+    /// The number of ticks since a leader's last message.
+    silent_ticks: usize,
     /// The end of the last [`RECOVERY_DELAY`].
     recovery_end: Option<Time>,
 }
@@ -53,6 +55,18 @@ impl<M: StateMachine> Group<M> {
             has_leader && keeps_up && !self.health.is_unhealthy
         };
         !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
+    }
+
+    /// Whether the leader has sent nothing for the longest election timeout.
+    ///
+    /// Raft forgets a silent leader only when it campaigns. A learner never does, nor does a voter that waits for its disk to
+    /// install a snapshot or a membership change. Such a node would redirect clients to a dead leader indefinitely.
+    pub(super) fn is_leader_silent(&self) -> bool {
+        !self.leads() && self.health.silent_ticks >= 2 * self.config.election_ticks
+    }
+
+    pub(super) fn count_silent_tick(&mut self) {
+        self.health.silent_ticks = self.health.silent_ticks.saturating_add(1);
     }
 
     /// Heartbeats are rare if the election timeout is long.
@@ -101,6 +115,7 @@ impl<M: StateMachine> Group<M> {
             _ => return,
         };
         self.health.leader_commit = self.health.leader_commit.max(commit);
+        self.health.silent_ticks = 0;
         let previous = self.health.last_with_leader.replace(self.now);
         if previous.is_some_and(|at| at + self.max_delay() <= self.now) {
             self.health.recovery_end = Some(self.now + RECOVERY_DELAY);

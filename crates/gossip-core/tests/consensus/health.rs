@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::consensus::{Change, Config, Input, Recovered};
+use gossip_core::consensus::{Change, Config, Input, Recovered, Role};
 use raft::eraftpb::{Message, MessageType};
 
 use crate::net::Net;
@@ -68,9 +68,22 @@ fn a_slightly_slow_follower_and_equally_slow_disks_stay_healthy() {
     }
 }
 
-/// Raft keeps its leader, because a learner never campaigns.
+/// Cuts off a node that cannot campaign, which is how other nodes forget their leader. Then reconnects it.
+fn assert_forgets_leader_while_cut_off(net: &mut Net, id: u64, role: Role) {
+    let (leader, timeout) = (net.leader(), Config::default().election_timeout());
+    net.isolate(id);
+    net.run(timeout / 2);
+    assert_eq!(net.group(id).leader(), leader);
+    net.run(timeout * 2);
+    let status = net.group(id).status();
+    assert_eq!((status.role, status.leader, status.ready), (role, None, false));
+    net.cut.clear();
+    net.run(SECOND);
+    assert_eq!(net.group(id).leader(), leader);
+}
+
 #[test]
-fn a_learner_that_is_cut_off_is_not_ready() {
+fn a_learner_that_is_cut_off_is_not_ready_and_has_no_leader() {
     let (mut net, leader, _) = cluster(4);
     net.change(leader, Change::AddNode { name: "n4".into(), address: "x:1".into() });
     net.run(SECOND);
@@ -80,9 +93,16 @@ fn a_learner_that_is_cut_off_is_not_ready() {
         net.group(4).status().ready
     });
     assert!(is_ready);
-    net.isolate(4);
-    net.run(SECOND * 2);
-    assert_eq!((net.group(4).leader(), net.group(4).status().ready), (Some(leader), false));
+    assert_forgets_leader_while_cut_off(&mut net, 4, Role::Learner);
+}
+
+#[test]
+fn a_voter_with_an_unapplied_membership_change_forgets_a_silent_leader() {
+    let (mut net, leader, follower) = cluster(8);
+    net.slow_disks.insert(follower, 60_000);
+    net.change(leader, Change::AddNode { name: "n4".into(), address: "x:1".into() });
+    net.run(SECOND);
+    assert_forgets_leader_while_cut_off(&mut net, follower, Role::Follower);
 }
 
 #[test]

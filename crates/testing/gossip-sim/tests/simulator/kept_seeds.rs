@@ -72,6 +72,12 @@ fn a_paused_run_is_finished_although_the_leaders_clock_is_slow() {
 }
 
 #[test]
+fn a_learner_that_is_cut_off_stops_redirecting_workers_to_a_dead_leader() {
+    let plan = Plan { scan: true, liveness: true, ..Plan::new(1_610_586_780, AllFaults, Length::Normal) };
+    assert_eq!(run(&plan).violation, None);
+}
+
+#[test]
 fn ordinary_seeds_push_unless_the_build_is_old() {
     for (builds, pushes) in [(Builds::New, true), (Builds::Upgraded, true), (Builds::Old, false)] {
         let ordinary = Plan { builds: Some(builds), ..Plan::new(1, CommonFaults, Length::Normal) };
