@@ -97,8 +97,10 @@ fn replaced_large_values_free_their_disk_space() {
         }
         let blobs = fs::read_dir(folder.path().join("db/blobs")).unwrap().count();
         assert_eq!(blobs, 0, "sled must not store values in blob files");
-        // Each round writes and removes 8.6 MiB.
-        assert!(sizes[39] <= sizes[12] * 3 / 2, "MiB on disk after each round: {sizes:?}");
+        // Each round writes and removes 8.6 MiB. sled frees segments in the background, so the size
+        // varies by a factor of two between rounds. Compare the sums of ten rounds.
+        let [early, late] = [&sizes[5..15], &sizes[30..]].map(|rounds| rounds.iter().sum::<u64>());
+        assert!(late <= early * 3 / 2, "MiB on disk after each round: {sizes:?}");
         drop(disk);
         let opened = opened_again(folder.path());
         assert_eq!(opened.recovered.snapshot.unwrap().data, entry(320, 4 << 20).data);
