@@ -56,6 +56,14 @@ fn a_run_whose_node_was_never_paused_is_unknown() {
 }
 
 #[test]
+fn an_interrupt_also_cancels_the_later_runs() {
+    // Like the JVM, the stub handles the signal and exits normally.
+    let checkout = checkout("true", "trap 'exit 130' INT; kill -INT 0; exit 1");
+    checkout.expect(130, "setsid --wait env --default-signal=INT tools/maelstrom echo kafka");
+    assert!(!checkout.path("store/maelstrom/kafka").exists());
+}
+
+#[test]
 fn a_missing_maelstrom_is_unknown_if_the_tier_was_named() {
     let checkout = Checkout::new();
     checkout.expect(2, "MAELSTROM=/missing tools/nightly maelstrom");
