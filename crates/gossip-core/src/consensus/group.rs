@@ -191,7 +191,7 @@ impl<M: StateMachine> Group<M> {
             self.dispatch(input);
         }
         self.check_speed();
-        self.sample_health();
+        self.sample_commit();
         self.drive();
     }
 
@@ -390,6 +390,7 @@ impl<M: StateMachine> Group<M> {
             ));
         }
         self.record_contact(from);
+        self.record_health(&message);
         self.time_vote(&message);
         if self.leads() {
             self.record_response(&message);

@@ -1,10 +1,15 @@
 //! Whether a node takes part in commits and keeps up.
 //!
 //! Only the leader can tell: a follower whose responses are lost gets no more entries, and sees a quiet cluster. So the leader
-//! sets `reject` in its appends and heartbeats to an unhealthy follower. Raft does not read that field in these messages, so older
-//! builds ignore it. They never set it either.
+//! sets `reject` in its appends and heartbeats to an unhealthy follower.
+//!
+//! A congested link delivers messages that are seconds old, and those say that all is well. So each side also sends its own time in
+//! `commit_term`, and echoes the other side's last time in `reject_hint`, both in milliseconds. A message is never older than the
+//! time that it echoes, and its receiver can compare that with its own clock.
+//!
+//! Raft does not read these fields in these messages, so older builds ignore them. They never set them either.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use raft::eraftpb::{Message, MessageType};
@@ -15,12 +20,8 @@ use super::machine::StateMachine;
 use super::rules;
 use crate::time::Time;
 
-/// A node is unhealthy if it has been silent for this long, or lacks an entry that has been committed for this long.
+/// A follower is unhealthy if no round trip has completed within this time, or it lacks an entry that has been committed for this long.
 const MAX_DELAY: Duration = Duration::from_millis(1_500);
-
-/// After a long time without a leader, a follower stays unhealthy for this long. The first messages may be old ones that TCP
-/// retransmits after a partition, and those say that the follower keeps up.
-const RECOVERY_DELAY: Duration = Duration::from_millis(500);
 
 /// The usual lag of a follower under load, in entries.
 const MAX_LAG: u64 = 1_000;
@@ -32,14 +33,12 @@ pub(super) struct Health {
     commits: VecDeque<(Time, u64)>,
     /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
     leader_commit: u64,
-    /// The leader's last message said that this node is unhealthy.
-    is_unhealthy: bool,
-    /// When this node last led, or received a leader's message.
-    last_with_leader: Option<Time>,
+    /// The last time that each member has sent, on its own clock.
+    peer_times: BTreeMap<NodeId, u64>,
+    /// The last time on this node's clock at which each member is known to have followed this node, or to have found it healthy.
+    confirmed: BTreeMap<NodeId, Time>,
     /// The number of ticks since a leader's last message.
     silent_ticks: usize,
-    /// The end of the last [`RECOVERY_DELAY`].
-    recovery_end: Option<Time>,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -49,12 +48,22 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        let follows = || {
-            let has_leader = self.leader().is_some_and(|leader| self.was_heard_within(leader, self.max_delay()));
-            let keeps_up = self.applied > 0 && self.applied + MAX_LAG >= self.health.leader_commit;
-            has_leader && keeps_up && !self.health.is_unhealthy
+        let leads = || {
+            // Longer than a follower's limit, so that one node of a slow cluster stays ready.
+            let (voters, limit) = (&self.conf_state.voters, 2 * self.max_delay());
+            let following = voters.iter().filter(|id| **id == self.id || self.was_confirmed_within(**id, limit));
+            let is_new = self.now < self.changes.leader_since + limit;
+            self.clock.is_some() && (is_new || following.count() > voters.len() / 2)
         };
-        !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
+        let follows = || {
+            let is_healthy = self.leader().is_some_and(|leader| self.was_confirmed_within(leader, self.max_delay()));
+            is_healthy && self.applied > 0 && self.applied + MAX_LAG >= self.health.leader_commit
+        };
+        !self.failed && !self.removed && if self.leads() { leads() } else { follows() }
+    }
+
+    fn was_confirmed_within(&self, id: NodeId, limit: Duration) -> bool {
+        self.health.confirmed.get(&id).is_some_and(|at| *at + limit > self.now)
     }
 
     /// Whether the leader has sent nothing for the longest election timeout.
@@ -80,11 +89,8 @@ impl<M: StateMachine> Group<M> {
         keeps_up && self.was_heard_within(id, self.max_delay())
     }
 
-    /// Records the commit index, and whether this node leads. Followers need the index too, because they may become the leader.
-    pub(super) fn sample_health(&mut self) {
-        if self.leads() {
-            self.health.last_with_leader = Some(self.now);
-        }
+    /// Records the commit index. Followers do so too, because they may become the leader.
+    pub(super) fn sample_commit(&mut self) {
         let (now, delay, commit) = (self.now, self.max_delay(), self.raft.raft.raft_log.committed);
         let commits = &mut self.health.commits;
         if commits.back().is_none_or(|(_, last)| *last < commit) {
@@ -95,32 +101,66 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Tells a follower whether it is healthy. Called for each message that this node sends.
+    /// Adds the times, and tells a follower whether it is healthy. Called for each message that this node sends.
     pub(super) fn report_health(&self, message: &mut Message) {
-        if matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat) {
-            message.reject = !self.is_healthy(message.to);
+        let echo = self.health.peer_times.get(&message.to).copied().unwrap_or_default();
+        match message.get_msg_type() {
+            MessageType::MsgAppend | MessageType::MsgHeartbeat => {
+                (message.reject, message.reject_hint) = (!self.is_healthy(message.to), echo);
+            }
+            MessageType::MsgHeartbeatResponse => message.reject_hint = echo,
+            // Raft uses the other fields here.
+            MessageType::MsgAppendResponse => {}
+            _ => return,
+        }
+        message.commit_term = self.now.as_millis();
+    }
+
+    /// Records what [`Self::report_health`] has added to a valid message.
+    pub(super) fn record_health(&mut self, message: &Message) {
+        let from = message.from;
+        if !self.members.nodes.iter().any(|member| member.id == from) {
+            return;
+        }
+        let Health { peer_times, confirmed, .. } = &mut self.health;
+        match message.get_msg_type() {
+            MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => {
+                // The time may decrease, because a clock starts again when its machine does.
+                peer_times.insert(from, message.commit_term);
+            }
+            // This response has waited for the disk, so later ones may have overtaken it.
+            MessageType::MsgAppendResponse => {
+                let time = peer_times.entry(from).or_default();
+                *time = message.commit_term.max(*time);
+                return;
+            }
+            _ => return,
+        }
+        let echo = Time::from_millis(message.reject_hint);
+        if message.commit_term == 0 || !rules::accepts_health_report(self.planted) {
+            // An older build sends no times.
+            confirmed.insert(from, self.now);
+        } else if message.reject {
+            confirmed.remove(&from);
+        } else if Time::ZERO < echo && echo <= self.now {
+            let time = confirmed.entry(from).or_default();
+            *time = echo.max(*time);
         }
     }
 
-    /// Records what a leader's message says about this node's progress.
+    /// Records that a leader is alive, and its commit index.
     pub(super) fn observe_leader(&mut self, message: &Message) {
         if message.term < self.raft.raft.term {
             return;
         }
-        let (commit, is_unhealthy) = match message.get_msg_type() {
-            MessageType::MsgAppend => (message.commit, message.reject),
+        let commit = match message.get_msg_type() {
+            MessageType::MsgAppend => message.commit,
             // A heartbeat's commit index is capped at what this node has acknowledged.
-            MessageType::MsgHeartbeat => (0, message.reject),
-            MessageType::MsgSnapshot => (message.get_snapshot().get_metadata().index, self.health.is_unhealthy),
+            MessageType::MsgHeartbeat => 0,
+            MessageType::MsgSnapshot => message.get_snapshot().get_metadata().index,
             _ => return,
         };
         self.health.leader_commit = self.health.leader_commit.max(commit);
         self.health.silent_ticks = 0;
-        let previous = self.health.last_with_leader.replace(self.now);
-        if previous.is_some_and(|at| at + self.max_delay() <= self.now) {
-            self.health.recovery_end = Some(self.now + RECOVERY_DELAY);
-        }
-        let is_recovering = self.health.recovery_end.is_some_and(|end| self.now < end);
-        self.health.is_unhealthy = (is_unhealthy || is_recovering) && rules::accepts_health_report(self.planted);
     }
 }

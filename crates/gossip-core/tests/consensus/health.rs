@@ -117,25 +117,83 @@ fn a_follower_of_an_older_leader_is_ready_without_a_report() {
     assert!(net.group(follower).status().ready);
 }
 
-/// TCP delivers the messages from the start of a partition when it next retransmits, long after they were sent.
+/// Delivers the oldest messages of a delayed link, up to and including one of this type.
+fn deliver_through(net: &mut Net, link: (u64, u64), kind: MessageType) {
+    let queue = net.delayed.get_mut(&link).unwrap();
+    let end = queue.iter().position(|message| message.get_msg_type() == kind).unwrap();
+    let messages: Vec<_> = queue.drain(..=end).collect();
+    net.inputs(link.1, messages.into_iter().map(|message| Input::Message(Box::new(message))));
+}
+
+/// A congested link never falls silent, but its messages get older. TCP also delivers old messages after a partition.
 #[test]
-fn old_messages_after_a_partition_do_not_make_a_node_ready() {
-    for was_leader in [false, true] {
+fn old_messages_do_not_make_a_follower_ready() {
+    for silence in [Duration::ZERO, SECOND, SECOND * 3] {
         let (mut net, leader, follower) = cluster(6);
-        let isolated = if was_leader { leader } else { follower };
-        net.isolate(isolated);
-        net.run(SECOND * 3);
-        let from = net.leader().unwrap();
-        let term = net.group(from).status().term;
-        let old = Message { msg_type: MessageType::MsgHeartbeat, to: isolated, from, term, ..Message::default() };
-        for _ in 0..3 {
-            net.input(isolated, Input::Message(Box::new(old.clone())));
-            assert_eq!((net.group(isolated).leader(), net.group(isolated).status().ready), (Some(from), false));
-            net.run(STEP);
+        let link = (leader, follower);
+        net.delayed.insert(link, Vec::new());
+        net.run(STEP * 2);
+        net.submit(leader, 1, NO_WAIT);
+        let start = net.now;
+        net.run(silence);
+        for _ in 0..25 {
+            net.run(STEP * 3);
+            deliver_through(&mut net, link, MessageType::MsgHeartbeat);
+            // Each of these messages was sent in the first second.
+            let status = net.group(follower).status();
+            assert_eq!(status.leader, Some(leader));
+            assert!(!status.ready || net.now - start < SECOND * 5 / 2, "{:?} after {silence:?}", net.now - start);
         }
-        net.cut.clear();
-        net.run(SECOND);
-        assert_eq!(state(&net, isolated), (true, Some(3)));
+        net.delayed.clear();
+        net.run(STEP * 4);
+        assert_eq!(state(&net, follower), (true, Some(3)));
+    }
+}
+
+#[test]
+fn old_responses_do_not_keep_a_replaced_leader_ready() {
+    let (mut net, old, follower) = cluster(9);
+    let link = (follower, old);
+    net.isolate(old);
+    net.cut.remove(&(old, follower));
+    net.delayed.insert(link, Vec::new());
+    let receive_slowly = |net: &mut Net, responses| {
+        for _ in 0..responses {
+            net.run(STEP * 3);
+            deliver_through(net, link, MessageType::MsgHeartbeatResponse);
+        }
+    };
+    receive_slowly(&mut net, 12);
+    assert!(net.group(old).status().ready, "a slow leader is still useful");
+    net.isolate(old);
+    receive_slowly(&mut net, 20);
+    let status = net.group(old).status();
+    assert_eq!((status.role, status.ready), (Role::Leader, false));
+    assert!(net.leader().is_some_and(|new| new != old));
+}
+
+#[test]
+fn a_follower_is_ready_after_its_clock_starts_again() {
+    let (mut net, leader, follower) = cluster(10);
+    let term = net.group(leader).status().term;
+    let msg_type = MessageType::MsgHeartbeatResponse;
+    let before_reboot =
+        Message { msg_type, to: leader, from: follower, term, commit_term: 86_400_000, ..Message::default() };
+    net.input(leader, Input::Message(Box::new(before_reboot)));
+    net.run(SECOND * 2);
+    assert_eq!(state(&net, follower), (true, Some(3)));
+}
+
+#[test]
+fn a_leader_of_older_followers_is_ready_without_an_echo() {
+    let (mut net, leader, from) = cluster(11);
+    net.isolate(leader);
+    let term = net.group(leader).status().term;
+    let plain = Message { msg_type: MessageType::MsgHeartbeatResponse, to: leader, from, term, ..Message::default() };
+    for _ in 0..100 {
+        net.input(leader, Input::Message(Box::new(plain.clone())));
+        net.run(STEP);
+        assert!(net.group(leader).status().ready);
     }
 }
 
