@@ -8,6 +8,7 @@ mod batch;
 mod change_history;
 mod clock;
 mod codec;
+mod congestion;
 mod digest;
 mod drive;
 mod entries;

@@ -10,6 +10,7 @@ use super::api::{Config, Input, Member, Members, NodeId, Output, Recovered, Role
 use super::change_history::ChangeHistory;
 use super::clock::LeaseClock;
 use super::codec::decode_snapshot;
+use super::congestion::Congestion;
 use super::digest::DigestRequest;
 use super::health::Health;
 use super::incoming::{self, LeaderState};
@@ -48,6 +49,7 @@ pub struct Group<M: StateMachine> {
     /// The driver is encoding a snapshot.
     pub(super) encoding: bool,
     pub(super) health: Health,
+    pub(super) congestion: Congestion,
     /// The timestamp of the last applied entry.
     pub(super) stamp: Stamp,
     /// Set while this node is the leader and has applied the first entry of its term.
@@ -130,6 +132,7 @@ impl<M: StateMachine> Group<M> {
             bytes_since_snapshot: stagger(id, config.snapshot_bytes),
             encoding: false,
             health: Health::default(),
+            congestion: Congestion::default(),
             config,
             raft,
             machine,
@@ -334,12 +337,14 @@ impl<M: StateMachine> Group<M> {
             self.promote_learner();
             self.expire_snapshot_transfers();
             self.check_disk();
+            self.check_congestion();
         }
     }
 
     fn dispatch(&mut self, input: Input<M>) {
         match input {
             Input::Wake => {}
+            Input::Message(message) if self.ignores(&message) => {}
             Input::Message(message) => {
                 self.observe_leader(&message);
                 self.receive(*message);
@@ -391,6 +396,7 @@ impl<M: StateMachine> Group<M> {
         }
         self.record_contact(from);
         self.record_health(&message);
+        self.observe_congestion(&message);
         self.time_vote(&message);
         if self.leads() {
             self.record_response(&message);

@@ -62,6 +62,11 @@ impl<M: StateMachine> Group<M> {
         !self.failed && !self.removed && if self.leads() { leads() } else { follows() }
     }
 
+    /// Whether a leader has committed entries that have not arrived here yet.
+    pub(super) fn lacks_committed_entries(&self) -> bool {
+        self.health.leader_commit > self.raft.raft.raft_log.last_index()
+    }
+
     fn was_confirmed_within(&self, id: NodeId, limit: Duration) -> bool {
         self.health.confirmed.get(&id).is_some_and(|at| *at + limit > self.now)
     }

@@ -117,14 +117,6 @@ fn a_follower_of_an_older_leader_is_ready_without_a_report() {
     assert!(net.group(follower).status().ready);
 }
 
-/// Delivers the oldest messages of a delayed link, up to and including one of this type.
-fn deliver_through(net: &mut Net, link: (u64, u64), kind: MessageType) {
-    let queue = net.delayed.get_mut(&link).unwrap();
-    let end = queue.iter().position(|message| message.get_msg_type() == kind).unwrap();
-    let messages: Vec<_> = queue.drain(..=end).collect();
-    net.inputs(link.1, messages.into_iter().map(|message| Input::Message(Box::new(message))));
-}
-
 /// A congested link never falls silent, but its messages get older. TCP also delivers old messages after a partition.
 #[test]
 fn old_messages_do_not_make_a_follower_ready() {
@@ -138,14 +130,15 @@ fn old_messages_do_not_make_a_follower_ready() {
         net.run(silence);
         for _ in 0..25 {
             net.run(STEP * 3);
-            deliver_through(&mut net, link, MessageType::MsgHeartbeat);
             // Each of these messages was sent in the first second.
-            let status = net.group(follower).status();
-            assert_eq!(status.leader, Some(leader));
-            assert!(!status.ready || net.now - start < SECOND * 5 / 2, "{:?} after {silence:?}", net.now - start);
+            let message = net.delayed.get_mut(&link).unwrap().remove(0);
+            net.input(follower, Input::Message(Box::new(message)));
+            let is_ready = net.group(follower).status().ready;
+            assert!(!is_ready || net.now - start < SECOND * 5 / 2, "{:?} after {silence:?}", net.now - start);
         }
+        assert_eq!(net.group(follower).leader(), Some(leader));
         net.delayed.clear();
-        net.run(STEP * 4);
+        net.run(SECOND * 2);
         assert_eq!(state(&net, follower), (true, Some(3)));
     }
 }
@@ -153,20 +146,19 @@ fn old_messages_do_not_make_a_follower_ready() {
 #[test]
 fn old_responses_do_not_keep_a_replaced_leader_ready() {
     let (mut net, old, follower) = cluster(9);
-    let link = (follower, old);
+    net.delayed.insert((follower, old), Vec::new());
+    net.run(STEP);
+    let response = net.delayed[&(follower, old)][0].clone();
     net.isolate(old);
-    net.cut.remove(&(old, follower));
-    net.delayed.insert(link, Vec::new());
-    let receive_slowly = |net: &mut Net, responses| {
-        for _ in 0..responses {
-            net.run(STEP * 3);
-            deliver_through(net, link, MessageType::MsgHeartbeatResponse);
+    let receive_for = |net: &mut Net, steps| {
+        for _ in 0..steps {
+            net.run(STEP);
+            net.input(old, Input::Message(Box::new(response.clone())));
         }
     };
-    receive_slowly(&mut net, 12);
-    assert!(net.group(old).status().ready, "a slow leader is still useful");
-    net.isolate(old);
-    receive_slowly(&mut net, 20);
+    receive_for(&mut net, 40);
+    assert!(net.group(old).status().ready, "a leader has longer than a follower");
+    receive_for(&mut net, 20);
     let status = net.group(old).status();
     assert_eq!((status.role, status.ready), (Role::Leader, false));
     assert!(net.leader().is_some_and(|new| new != old));

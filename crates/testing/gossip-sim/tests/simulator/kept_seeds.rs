@@ -94,7 +94,7 @@ mod mutants {
     /// About one normal-length seed in a hundred finds this bug at fault level 2.
     #[test]
     fn a_reused_read_context_causes_a_stale_read() {
-        for seed in [91_000_095, 91_000_176, 91_000_280] {
+        for seed in [91_000_095, 91_000_280, 91_000_637] {
             let plan = without_pushes(seed, CommonFaults);
             assert_eq!(run(&plan).violation, None, "{plan}");
             let violation = run(&Plan { planted: M::ReadContextReused.into(), ..plan }).violation;
