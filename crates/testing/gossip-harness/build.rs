@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::PathBuf;
 
-const SOURCE: &str = "src/power_loss/preload.c";
+const SOURCE: &str = "src/faults/power_loss/preload.c";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={SOURCE}");

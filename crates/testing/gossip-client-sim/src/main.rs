@@ -3,7 +3,7 @@
 //! `workers` use the client while `faults` disturb the `cluster` and the network. `checks` compares their `record` with the `log`.
 
 mod adapter;
-#[path = "../../gossip-harness/src/workload/answers.rs"]
+#[path = "../../gossip-harness/src/load/workload/answers.rs"]
 mod answers;
 mod calls;
 mod checks;

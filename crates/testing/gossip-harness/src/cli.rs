@@ -22,11 +22,11 @@ use self::many::{AllArgs, MutantArgs};
 use self::options::{RunArgs, Spec, quoted};
 use self::signals::stop_signal;
 use self::stored::ServeArgs;
-use crate::progress::Progress;
+use crate::load::scan;
+use crate::record::store::Unwritable;
 use crate::rng::Stream;
-use crate::runner::{self, Outcome, Run};
-use crate::scan;
-use crate::store::Unwritable;
+use crate::run::progress::Progress;
+use crate::run::runner::{self, Outcome, Run};
 
 /// The exit code for bad arguments, the same as Jepsen's.
 pub const BAD_ARGUMENTS: u8 = 254;

@@ -3,6 +3,8 @@
 mod certs;
 pub mod damage;
 mod local;
+pub mod logs;
+pub mod machine;
 mod ports;
 mod process;
 mod tuning;

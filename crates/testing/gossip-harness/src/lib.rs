@@ -2,35 +2,15 @@
 //! history.
 
 pub mod cli;
-pub mod clock;
 pub mod cluster;
-pub mod contract;
-pub mod coverage;
-pub mod events;
-pub mod gate;
-pub mod gossipctl;
-pub mod history_file;
-pub mod job;
-pub mod lock;
-pub mod logs;
-pub mod machine;
-pub mod mutants;
-pub mod names;
-pub mod nemesis;
-pub mod pool;
-pub mod power_loss;
-pub mod progress;
-pub mod proxy;
-pub mod rate_limiter;
-pub mod recorder;
-pub mod result;
+mod faults;
+mod load;
+mod record;
 pub mod rng;
-pub mod runner;
-pub mod scan;
-pub mod schedule;
-pub mod side_load;
-pub mod spec;
-pub mod starvation;
-pub mod store;
-pub mod verdict;
-pub mod workload;
+mod run;
+
+pub use cluster::{logs, machine};
+pub use faults::{power_loss, proxy, schedule};
+pub use load::{contract, gate, gossipctl, job, lock, pool, rate_limiter, scan, side_load, workload};
+pub use record::{clock, coverage, events, history_file, recorder, result, store};
+pub use run::{mutants, names, nemesis, progress, runner, spec, starvation, verdict};

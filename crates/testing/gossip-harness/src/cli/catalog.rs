@@ -7,8 +7,8 @@ use gossip_check::history::Value;
 use gossip_check::report::{stderr, stdout};
 
 use super::refuse;
-use crate::schedule::TABLE;
-use crate::workload::Kind;
+use crate::faults::schedule::TABLE;
+use crate::load::workload::Kind;
 
 /// Prints the names to standard output, where scripts read them. The description below each name goes to standard error.
 pub(super) fn list() -> u8 {

@@ -7,8 +7,8 @@ use clap::Subcommand;
 use gossip_check::history::Value;
 
 use crate::cluster::damage::{Damaged, damage};
-use crate::power_loss::Disk;
-use crate::schedule::Damage;
+use crate::faults::power_loss::Disk;
+use crate::faults::schedule::Damage;
 
 /// The disk subcommands.
 #[derive(Debug, Subcommand)]

@@ -13,12 +13,12 @@ use gossip_proto::errors::{Again, REASONS, Reason};
 
 use super::options::{self, RunArgs};
 use super::refuse;
-use crate::logs;
-use crate::result::{self, RunResult};
-use crate::runner::Run;
-use crate::starvation::{self, Monitor, Period};
-use crate::store::Folder;
-use crate::verdict::{Conditions, Criteria, RULES, Steps};
+use crate::cluster::logs;
+use crate::record::result::{self, RunResult};
+use crate::record::store::Folder;
+use crate::run::runner::Run;
+use crate::run::starvation::{self, Monitor, Period};
+use crate::run::verdict::{Conditions, Criteria, RULES, Steps};
 
 /// Prints a run's plan as one EDN map: the fault schedule and the settings that the Jepsen tier needs.
 pub(super) fn plan(args: &RunArgs) -> u8 {

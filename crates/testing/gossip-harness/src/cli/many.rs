@@ -17,14 +17,14 @@ use tokio::task::JoinSet;
 use super::options::{self, CommonArgs, Spec};
 use super::signals::stop_signal;
 use super::{one, refuse};
-use crate::mutants::{self, Planted};
-use crate::progress::Progress;
-use crate::result::Status;
+use crate::faults::schedule::Nemesis;
+use crate::load::workload::Kind;
+use crate::record::result::Status;
+use crate::record::store::Folder;
 use crate::rng::{Stream, fresh_seed};
-use crate::runner::Outcome;
-use crate::schedule::Nemesis;
-use crate::store::Folder;
-use crate::workload::Kind;
+use crate::run::mutants::{self, Planted};
+use crate::run::progress::Progress;
+use crate::run::runner::Outcome;
 
 /// The options of `test-all`.
 #[derive(Args, Clone, Debug)]

@@ -6,12 +6,12 @@ use std::sync::{LazyLock, OnceLock};
 use clap::Args;
 use gossip_check::report::stderr;
 
-pub use crate::names::{nemeses, nemesis, workload};
+use crate::faults::schedule::{Nemesis, Planner, Schedule, node_name};
+use crate::load::workload::Kind;
 use crate::rng::fresh_seed;
-use crate::schedule::{Nemesis, Planner, Schedule, node_name};
-use crate::spec::{MAX_TIME_LIMIT_S, Replay};
-pub use crate::spec::{Spec, quoted};
-use crate::workload::Kind;
+pub use crate::run::names::{nemeses, nemesis, workload};
+use crate::run::spec::{MAX_TIME_LIMIT_S, Replay};
+pub use crate::run::spec::{Spec, quoted};
 
 /// `GOSSIP_WORKER`, the former name of `GOSSIP_VERIFY_WORKER`. For `gossipctl` it holds a worker id, so it counts here only if it
 /// is a path or the name of a program.

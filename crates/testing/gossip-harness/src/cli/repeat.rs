@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::options::Spec;
 use super::{one, print_outcome};
-use crate::progress::Progress;
+use crate::run::progress::Progress;
 
 /// Makes every run, even after a failure, and returns the exit code of the worst.
 pub(super) async fn run(spec: &Spec, times: u32, stop: watch::Receiver<bool>) -> Result<u8> {

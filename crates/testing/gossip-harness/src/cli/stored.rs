@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use super::options::{RunArgs, Spec};
 use super::signals::stop_signal;
 use super::{one, print_outcome, refuse};
-use crate::progress::Progress;
-use crate::runner;
+use crate::run::progress::Progress;
+use crate::run::runner;
 
 /// The options of `serve`.
 #[derive(Args, Clone, Debug)]

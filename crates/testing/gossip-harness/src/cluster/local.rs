@@ -17,10 +17,10 @@ use self::changes::Change;
 use self::members::Membership;
 use super::certs::Certs;
 use super::{Environment, Port, Process, Tuning, Watchdog, Wiring};
-use crate::logs;
-use crate::machine::{Machine, is_resource_error};
-use crate::power_loss::{self, Disk};
-use crate::schedule::{Skew, node_name};
+use crate::cluster::logs;
+use crate::cluster::machine::{Machine, is_resource_error};
+use crate::faults::power_loss::{self, Disk};
+use crate::faults::schedule::{Skew, node_name};
 
 /// How long a node may take to start serving.
 const START_TIMEOUT: Duration = Duration::from_secs(20);

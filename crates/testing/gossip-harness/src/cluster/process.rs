@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::watchdog::Watchdog;
-use crate::logs;
+use crate::cluster::logs;
 
 /// Environment variables in addition to the inherited ones.
 pub type Environment = Vec<(&'static str, PathBuf)>;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::proxy::{Link, LinkState, Rule};
-use crate::schedule::LinkFault;
+use crate::faults::proxy::{Link, LinkState, Rule};
+use crate::faults::schedule::LinkFault;
 
 /// A proxy for each directed pair of nodes: `(from, to)` carries the connections that `from` opens.
 #[derive(Debug, Default)]

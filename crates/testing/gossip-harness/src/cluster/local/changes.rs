@@ -3,7 +3,7 @@
 use gossip_client::{Client, Error, OpId, Reason};
 
 use super::Cluster;
-use crate::result::{CheckerResult, MEMBERSHIP, Status};
+use crate::record::result::{CheckerResult, MEMBERSHIP, Status};
 
 /// The service remembers 64 changes. Those without a response are not in the harness's list.
 const REPEATED: usize = 16;

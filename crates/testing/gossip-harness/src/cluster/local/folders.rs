@@ -9,9 +9,9 @@ use tokio::process::Command;
 
 use super::{Cluster, Membership, STOP_TIMEOUT};
 use crate::cluster::damage::{self, Damaged};
-use crate::logs;
-use crate::power_loss::Disk;
-use crate::schedule::Damage;
+use crate::cluster::logs;
+use crate::faults::power_loss::Disk;
+use crate::faults::schedule::Damage;
 
 /// How long a node with a damaged disk may take to exit or to start serving.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Cluster;
 use super::changes::Change;
-use crate::power_loss::Disk;
+use crate::faults::power_loss::Disk;
 
 /// The pause before a change is retried.
 const RETRY: Duration = Duration::from_millis(100);

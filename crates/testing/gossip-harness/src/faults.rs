@@ -1,0 +1,5 @@
+//! The fault schedule, and the mechanisms that break links and disks.
+
+pub mod power_loss;
+pub mod proxy;
+pub mod schedule;

@@ -1,0 +1,145 @@
+//! Runs real `gossipctl` processes, for the workloads with jobs, locks and pools.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use gossip_client::Error;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::cluster::{Environment, Process, Watchdog};
+use crate::record::recorder::Recorder;
+
+/// The timeout for a command that should return immediately.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A process that fails is restarted after this delay, as a service manager would do.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// The exit code of `work` and `wait` for a job with failed items.
+const ONLY_FAILURES_REMAIN: i32 = 5;
+
+/// The exit code of a panic.
+const PANIC: i32 = 101;
+
+/// The `gossipctl` in the same folder as a node's binary.
+pub fn binary(worker: &Path) -> PathBuf {
+    worker.with_file_name("gossipctl")
+}
+
+/// The configuration of a workload's processes.
+#[derive(Debug)]
+pub struct Settings {
+    /// The path of `gossipctl`.
+    pub binary: PathBuf,
+    /// The run's planted bug.
+    pub mutant: Option<String>,
+    /// The nodes' addresses.
+    pub endpoints: Vec<String>,
+    /// The environment variables that pass gossipctl its certificate.
+    pub environment: Environment,
+    /// Whether a node runs an older release.
+    pub has_old_nodes: bool,
+    /// The recorder of the test history.
+    pub recorder: Recorder,
+    /// The first process number in the history.
+    pub process: i64,
+    /// The distance to the next free process number.
+    pub step: i64,
+    /// The seed for all random choices.
+    pub seed: u64,
+    /// The folder for inputs and logs.
+    pub folder: PathBuf,
+    /// Kills the processes if the harness dies.
+    pub watchdog: Arc<Watchdog>,
+    /// How long each step of the final phase may take.
+    pub liveness: Duration,
+}
+
+impl Settings {
+    fn arguments(&self, command: &[&str]) -> Vec<String> {
+        let endpoints = self.endpoints.join(",");
+        ["--endpoints", &endpoints, "--tenant", "jobs"].iter().chain(command).map(|&word| word.to_owned()).collect()
+    }
+
+    pub(crate) async fn run(&self, arguments: &[&str]) -> Result<Output> {
+        let mut command = Command::new(&self.binary);
+        command.args(self.arguments(arguments)).envs(self.environment.iter().cloned()).process_group(0);
+        let output = timeout(COMMAND_TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
+        Ok(output.with_context(|| format!("`gossipctl {}` timed out", arguments.join(" ")))??)
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    pub(crate) async fn succeed(&self, arguments: &[&str]) -> Result<Vec<u8>> {
+        let Output { status, stdout, stderr } = self.run(arguments).await?;
+        let message = String::from_utf8_lossy(&stderr);
+        ensure!(status.success(), "`gossipctl {}` failed with {status}: {}", arguments.join(" "), message.trim());
+        Ok(stdout)
+    }
+
+    /// Starts a long-running process, whose output is appended to the file `log`.
+    pub(crate) fn start(&self, name: &str, arguments: &[&str], log: &str) -> Result<Supervised> {
+        let (binary, log) = (self.binary.clone(), self.folder.join(log));
+        let mut process = Process::new(name.into(), binary, self.arguments(arguments), log, Arc::clone(&self.watchdog));
+        process.set_environment(self.environment.clone());
+        process.start()?;
+        Ok(Supervised { process, restart_at: None })
+    }
+
+    /// The path of a file in the run's folder, as an argument.
+    pub(crate) fn path(&self, name: &str) -> String {
+        self.folder.join(name).to_string_lossy().into_owned()
+    }
+
+    /// Writes a file in the run's folder, and returns its path.
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<String> {
+        let path = self.path(name);
+        fs::write(&path, text).with_context(|| format!("writing {path}"))?;
+        Ok(path)
+    }
+
+    pub(crate) fn read(&self, name: &str) -> Result<String> {
+        let bytes = fs::read(self.folder.join(name)).with_context(|| format!("reading {}", self.path(name)))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+}
+
+/// The error of an operation that ran a command, for the history.
+pub(crate) fn failure(reason: &str, definite: bool, message: String) -> Error {
+    Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message }
+}
+
+/// A message if this exit code is that of a panic.
+pub(crate) fn panic(code: Option<i32>, message: &str) -> Option<String> {
+    (code == Some(PANIC)).then(|| format!("gossipctl panicked: {}", message.trim()))
+}
+
+/// A process that is restarted after a failure.
+#[derive(Debug)]
+pub(crate) struct Supervised {
+    pub(crate) process: Process,
+    restart_at: Option<Instant>,
+}
+
+impl Supervised {
+    /// Restarts the process after a failure. Returns its exit code if it has just reported the outcome of its run.
+    pub(crate) async fn poll(&mut self, panics: &mut Vec<String>) -> Result<Option<i32>> {
+        if self.restart_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.process.start()?;
+        }
+        match self.process.ended(Duration::from_millis(1)).await {
+            None => {}
+            Some((code @ Some(0 | ONLY_FAILURES_REMAIN), _)) => return Ok(code),
+            Some((code, last_line)) => {
+                panics.extend(panic(code, &last_line));
+                self.restart_at = Some(Instant::now() + RESTART_DELAY);
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,145 @@
+//! Load that runs alongside every workload, and uses the client library as applications do.
+//!
+//! Each part has its own tenant, so unrecorded calls cannot affect the runs that the history records.
+
+mod backups;
+pub mod flood;
+mod guards;
+mod overtaking;
+pub mod restore;
+mod retries;
+mod waits;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec, Tls};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use self::guards::Guards;
+use crate::load::workload::NodeAddress;
+use crate::record::coverage::Coverage;
+use crate::record::events::Events;
+use crate::record::recorder::Recorder;
+
+/// The state shared by all parts of the side load.
+#[derive(Clone, Debug)]
+pub struct Context {
+    /// The client that half of the workload's workers also use.
+    pub client: Client,
+    /// The nodes.
+    pub nodes: Vec<NodeAddress>,
+    /// The credentials for further clients.
+    pub tls: Option<Tls>,
+    /// The recorder of the test history.
+    pub recorder: Recorder,
+    /// The counters of rare events.
+    pub events: Events,
+    /// The counts of the contract's coverage table.
+    pub coverage: Coverage,
+    /// The run's seed.
+    pub seed: u64,
+    /// Becomes true when the load ends.
+    pub over: watch::Receiver<bool>,
+}
+
+/// Incorrect results from the service or the client. Clones share the list.
+#[derive(Clone, Debug, Default)]
+struct Violations(Arc<Mutex<Vec<String>>>);
+
+impl Violations {
+    /// A bug may affect every call, so only the first few violations are kept.
+    const KEPT: usize = 5;
+
+    fn add(&self, violation: String) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() < Self::KEPT {
+            all.push(violation);
+        }
+    }
+
+    fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// The running tasks.
+#[derive(Debug)]
+pub struct SideLoad {
+    tasks: JoinSet<anyhow::Result<()>>,
+    guards: Guards,
+    violations: Violations,
+}
+
+impl SideLoad {
+    /// Starts all parts. They stop when the load ends.
+    pub fn start(context: &Context) -> Self {
+        let violations = Violations::default();
+        let guards = Guards::new(context.clone(), violations.clone());
+        let mut tasks = JoinSet::new();
+        for number in 0..guards::WORKERS {
+            tasks.spawn(until_over(context.over.clone(), guards.clone().work(number)));
+        }
+        tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
+        tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
+        tasks.spawn(until_over(context.over.clone(), retries::run(context.clone(), violations.clone())));
+        for kind in waits::Kind::ALL {
+            tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind)));
+        }
+        SideLoad { tasks, guards, violations }
+    }
+
+    /// Waits for the tasks, and runs the final checks with `client` if the cluster is available. Returns the violations and the
+    /// harness errors.
+    pub async fn finish(self, client: Option<&Client>) -> (Vec<String>, Vec<String>) {
+        let mut errors = join_all(self.tasks).await;
+        if let Some(client) = client {
+            errors.extend(self.guards.check_runs(client).await.err());
+        }
+        (self.violations.take(), errors.iter().map(|error| format!("the side load: {error:#}")).collect())
+    }
+}
+
+/// Waits for the tasks, and returns their errors and panics.
+async fn join_all(mut tasks: JoinSet<anyhow::Result<()>>) -> Vec<anyhow::Error> {
+    let mut errors = Vec::new();
+    while let Some(ended) = tasks.join_next().await {
+        errors.extend(ended.unwrap_or_else(|panic| Err(panic.into())).err());
+    }
+    errors
+}
+
+async fn until_over(
+    mut over: watch::Receiver<bool>,
+    task: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        biased;
+        _ = over.wait_for(|over| *over) => Ok(()),
+        result = task => result,
+    }
+}
+
+/// The pause after a failed call.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Releases a lease that does not exist: a write that changes nothing.
+async fn release_nothing(client: &Client, run: &str) -> Result<(), Error> {
+    let lease = LeaseRef { shard: "absent".into(), worker: "probe".into(), fence: 1 };
+    client.release(client.op_id(), run, &lease).await
+}
+
+/// Creates and starts a run unless that was done before. Returns its status. Several callers may race, and all but one then fail.
+async fn ensure_run(client: &Client, run: &str, shards: Vec<ShardSpec>) -> Result<RunStatus, Error> {
+    let status = match client.get_run(run, Consistency::Linearizable).await {
+        Err(error) if error.kind() == Reason::RunNotFound => {
+            client.create_run(client.op_id(), run, Vec::new()).await?.status
+        }
+        read => read?.value.status,
+    };
+    if status != RunStatus::Open {
+        return Ok(status);
+    }
+    Ok(client.register_shards(client.op_id(), run, shards, true).await?.status)
+}

@@ -1,0 +1,174 @@
+//! Records what each node reports about itself, and its gossip view of the other nodes.
+//!
+//! Clients cannot publish gossip metadata, so the applied log index in a node's `Status` is recorded as its publication. The
+//! `leader` entry is withdrawn while a node has no leader. Views therefore need not contain that entry, but its version must
+//! never decrease in them. Views are read from `Members`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use gossip_client::{Health, Member};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::caller::Caller;
+use super::reads::NodeAddress;
+use super::values::version;
+
+/// The pause between two rounds of final views.
+const FINAL_INTERVAL: Duration = Duration::from_millis(125);
+
+/// The gossip key that every view must contain.
+const APPLIED: &str = "applied";
+
+/// The version of each versioned metadata entry, by owner and key.
+type Versions = BTreeMap<(String, String), i64>;
+
+/// Polls the status and the gossip view of every node.
+#[derive(Debug)]
+pub struct Watcher {
+    caller: Caller,
+    nodes: Vec<NodeAddress>,
+    interval: Duration,
+    /// The last version that each node reported.
+    published: Versions,
+}
+
+impl Watcher {
+    /// Watches these nodes, with a pause of `interval` between two rounds.
+    pub fn new(caller: Caller, nodes: Vec<NodeAddress>, interval: Duration) -> Self {
+        Watcher { caller, nodes, interval, published: BTreeMap::new() }
+    }
+
+    /// Watches until the load is over.
+    pub async fn run(mut self, over: watch::Receiver<bool>) -> Self {
+        while !*over.borrow() {
+            self.publications().await;
+            self.views(false).await;
+            sleep(self.interval).await;
+        }
+        self
+    }
+
+    /// Records each node's applied index and leader. An unchanged index is recorded too, because it may show that the node is stuck.
+    async fn publications(&mut self) {
+        for node in &self.nodes {
+            let Some(status) = self.caller.status(node).await else { continue };
+            let applied = i64::try_from(status.applied_index).unwrap_or(i64::MAX);
+            self.published.insert((status.node.clone(), APPLIED.to_owned()), applied);
+            self.caller.published(&status, APPLIED, applied);
+        }
+    }
+
+    /// Reads each node's view; `None` for a node that does not respond.
+    async fn views(&mut self, last: bool) -> Vec<Option<Vec<Member>>> {
+        let mut views = Vec::new();
+        for node in &self.nodes {
+            views.push(self.caller.read_view(node, last).await.ok());
+        }
+        views
+    }
+
+    /// After the load, reads all views until they are complete and equal, for at most `limit`. Only the last views are final. Returns
+    /// the time to converge, if they did, and an error for each view that lists a node twice.
+    pub async fn settle(&mut self, limit: Duration) -> (Option<Duration>, Vec<String>) {
+        let begun = Instant::now();
+        loop {
+            self.publications().await;
+            let views = self.views(true).await;
+            let doubles: Vec<String> = self.nodes.iter().zip(&views).filter_map(twice).collect();
+            if self.is_settled(&views) {
+                return (Some(begun.elapsed()), doubles);
+            }
+            if begun.elapsed() > limit {
+                return (None, doubles);
+            }
+            sleep(FINAL_INTERVAL).await;
+        }
+    }
+
+    fn is_settled(&self, views: &[Option<Vec<Member>>]) -> bool {
+        let Some(summaries) = views.iter().map(|view| view.as_deref().map(summarize)).collect::<Option<Vec<_>>>()
+        else {
+            return false;
+        };
+        let up_to_date = |(versions, _): &Summary| {
+            self.published.iter().all(|(fact, version)| versions.get(fact).is_some_and(|seen| seen >= version))
+        };
+        summaries.iter().all(up_to_date) && summaries.windows(2).all(|pair| pair[0] == pair[1])
+    }
+}
+
+/// The versions in a view, and the nodes that it does not show as alive.
+type Summary = (Versions, BTreeSet<String>);
+
+fn summarize(view: &[Member]) -> Summary {
+    let facts = view.iter().flat_map(|member| {
+        let versions = member.facts.iter().filter_map(|(key, value)| Some((key, version(key, value)?)));
+        versions.map(|(key, version)| ((member.node.clone(), key.clone()), version))
+    });
+    let unwell = view.iter().filter(|member| member.health() != Health::Alive).map(|member| member.node.clone());
+    (facts.collect(), unwell.collect())
+}
+
+/// Describes a view that lists a node twice.
+fn twice((node, view): (&NodeAddress, &Option<Vec<Member>>)) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    let double = view.iter().flatten().find(|member| !seen.insert(&member.node))?;
+    Some(format!("the view of {} lists {} twice", node.name, double.node))
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_client::Options;
+
+    use super::*;
+    use crate::load::workload::{Duplicates, Start};
+    use crate::record::recorder::Recorder;
+
+    fn member(node: &str, facts: &[(&str, &str)]) -> Member {
+        let facts = facts.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        Member { node: node.into(), health: Health::Alive.into(), facts, ..Member::default() }
+    }
+
+    fn watcher() -> Watcher {
+        let caller = Caller::new(Start {
+            endpoints: vec!["127.0.0.1:1".into()],
+            options: Options::default(),
+            tls: None,
+            recorder: Recorder::start(),
+            process: 0,
+            step: 1,
+            lease: Duration::from_secs(1),
+            seed: 1,
+            rate: 100.0,
+            duplicates: Duplicates::default(),
+        });
+        let mut watcher = Watcher::new(caller.unwrap(), Vec::new(), Duration::ZERO);
+        watcher.published.insert(("n1".into(), "applied".into()), 40);
+        watcher
+    }
+
+    #[test]
+    fn views_are_settled_when_they_are_complete_and_equal() {
+        let now = || vec![member("n1", &[("applied", "41"), ("leader", "2@7")])];
+        let watcher = watcher();
+        assert!(watcher.is_settled(&[Some(now()), Some(now())]));
+        assert!(!watcher.is_settled(&[Some(now()), None]), "a view is missing");
+        let old = vec![member("n1", &[("applied", "39"), ("leader", "2@7")])];
+        assert!(!watcher.is_settled(&[Some(old.clone()), Some(old)]), "both views lack the published version");
+        let other = vec![member("n1", &[("applied", "41"), ("leader", "2@6")])];
+        assert!(!watcher.is_settled(&[Some(now()), Some(other)]), "the views differ");
+        let mut dead = now();
+        dead[0].health = Health::Dead.into();
+        assert!(!watcher.is_settled(&[Some(now()), Some(dead)]), "the views disagree on which nodes are alive");
+    }
+
+    #[test]
+    fn a_node_that_is_listed_twice_is_reported() {
+        let place = NodeAddress { name: "n2".into(), address: String::new() };
+        let duplicate = Some(vec![member("n1", &[]), member("n3", &[]), member("n1", &[])]);
+        assert_eq!(twice((&place, &duplicate)).unwrap(), "the view of n2 lists n1 twice");
+        assert_eq!(twice((&place, &Some(vec![member("n1", &[])]))), None);
+    }
+}

@@ -1,0 +1,178 @@
+//! `result.json`: the outcome of one run, in machine-readable form. The local tier and the Jepsen tier both write it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use gossip_check::judge::{Checker, Validity, Verdict};
+use gossip_check::report::RunInfo;
+use serde::{Deserialize, Serialize};
+
+/// The file's name in a run's folder.
+pub const FILE: &str = "result.json";
+
+/// A verdict, ordered from best to worst.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Status {
+    /// Every required check ran and found no violation.
+    Pass,
+    /// The run was inconclusive.
+    Unknown,
+    /// The service behaved incorrectly.
+    Fail,
+}
+
+impl From<Validity> for Status {
+    fn from(validity: Validity) -> Self {
+        match validity {
+            Validity::True => Status::Pass,
+            Validity::Unknown => Status::Unknown,
+            Validity::False => Status::Fail,
+        }
+    }
+}
+
+/// The checker that compares the nodes' states after the load.
+pub const DIGEST: &str = "digest";
+/// The checker of the contract load.
+pub const CONTRACT: &str = "contract";
+/// The checker that repeats the run's membership changes.
+pub const MEMBERSHIP: &str = "membership";
+
+/// The result of a checker whose input is not in the history.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct CheckerResult {
+    /// [`DIGEST`], [`CONTRACT`] or [`MEMBERSHIP`].
+    pub name: String,
+    /// The checker's verdict.
+    pub verdict: Status,
+    /// What it checked, or what failed.
+    pub detail: String,
+}
+
+impl From<&CheckerResult> for Checker {
+    fn from(CheckerResult { name, verdict, detail }: &CheckerResult) -> Self {
+        let validity = match verdict {
+            Status::Pass => Validity::True,
+            Status::Unknown => Validity::Unknown,
+            Status::Fail => Validity::False,
+        };
+        Checker { name: name.clone(), validity, detail: detail.clone() }
+    }
+}
+
+/// The outcome of one run.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct RunResult {
+    /// The overall verdict.
+    pub verdict: Status,
+    /// The workload's name.
+    pub workload: String,
+    /// The nemesis's name.
+    pub nemesis: String,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// The run's seed.
+    pub seed: u64,
+    /// The command that repeats the run.
+    pub reproduction: String,
+    /// The ids of the violated guarantees, sorted. `L` is linearizability, and `node` a node that crashed or logged an error.
+    /// [`DIGEST`], [`CONTRACT`] and [`MEMBERSHIP`] stand for their checkers' findings.
+    pub violated: Vec<String>,
+    /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
+    #[serde(default)]
+    pub failed_checkers: Vec<String>,
+    /// The number of comparisons that each check made, by id. `L` is linearizability.
+    pub checks: BTreeMap<String, u64>,
+    /// The longest time in which writes were sent and none was acknowledged, in seconds. Absent if no write completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_outage_s: Option<f64>,
+    /// How often each rare event occurred. Only local runs count them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub events: BTreeMap<String, u64>,
+    /// The counts of the contract's [coverage table](crate::record::coverage). Only local runs count them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub coverage: BTreeMap<String, u64>,
+    /// Why the verdict is not PASS, one line for each reason.
+    pub reasons: Vec<String>,
+    /// The harness failed before a verdict, and there is no evidence of a bug in the service. Only such a run may be retried.
+    pub retryable: bool,
+    /// The run's folder. Set only in the copy that `--result-file` writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<PathBuf>,
+}
+
+impl RunResult {
+    /// The result of a run that was checked.
+    pub fn new(run: &RunInfo, verdict: &Verdict) -> Self {
+        let violated = violated(verdict);
+        let checks = verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count));
+        let linearizability = verdict.linearizability.as_ref().map(|found| ("L".to_owned(), found.count));
+        let checkers = [verdict.own_checker().as_slice(), &verdict.checkers].concat();
+        RunResult {
+            verdict: verdict.validity.into(),
+            workload: run.workload.clone(),
+            nemesis: run.nemesis.clone(),
+            nodes: run.nodes.len(),
+            seed: run.seed,
+            reproduction: run.repro.clone(),
+            checks: checks.chain(linearizability).collect(),
+            longest_outage_s: verdict
+                .availability
+                .longest_outage()
+                .map(|outage| (outage.length() / 1_000_000) as f64 / 1e3),
+            events: BTreeMap::new(),
+            coverage: BTreeMap::new(),
+            reasons: reasons(verdict, &violated),
+            violated,
+            failed_checkers: failed_checkers(&checkers, &verdict.diagnostics.system),
+            retryable: false,
+            folder: None,
+        }
+    }
+
+    /// The file's content.
+    ///
+    /// # Errors
+    /// The folder's name is not UTF-8.
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+}
+
+/// The value of [`RunResult::failed_checkers`].
+pub fn failed_checkers(checkers: &[Checker], node_failures: &[String]) -> Vec<String> {
+    let failed = checkers.iter().filter(|checker| checker.validity == Validity::False);
+    let mut names: Vec<String> = failed.map(|checker| checker.name.clone()).collect();
+    if !node_failures.is_empty() && names.iter().all(|name| name != "nodes") {
+        names.push("nodes".into());
+    }
+    names
+}
+
+fn violated(verdict: &Verdict) -> Vec<String> {
+    let mut ids: Vec<String> = verdict.violations().map(|(id, _)| id.to_owned()).collect();
+    if !verdict.diagnostics.system.is_empty() {
+        ids.push("node".into());
+    }
+    let failed = failed_checkers(&verdict.checkers, &[]);
+    ids.extend(failed.into_iter().filter(|name| [DIGEST, CONTRACT, MEMBERSHIP].contains(&name.as_str())));
+    ids.sort_unstable();
+    ids.dedup();
+    ids
+}
+
+fn reasons(verdict: &Verdict, violated: &[String]) -> Vec<String> {
+    let mut reasons = violated.to_vec();
+    for check in verdict.checks.iter().filter(|check| check.required && check.validity == Validity::Unknown) {
+        reasons.push(format!("{} unknown: {}", check.id.id(), check.note.as_deref().unwrap_or("nothing to check")));
+    }
+    let search = verdict.linearizability.as_ref().filter(|search| search.validity == Validity::Unknown);
+    reasons.extend(search.and_then(|search| search.note.as_ref()).map(|note| format!("L unknown: {note}")));
+    let undecided = verdict.checkers.iter().filter(|checker| checker.validity == Validity::Unknown);
+    reasons.extend(undecided.map(|checker| format!("{} unknown: {}", checker.name, checker.detail)));
+    reasons.extend(verdict.reason.clone());
+    reasons.extend(verdict.diagnostics.system.iter().take(1).cloned());
+    reasons.extend(verdict.diagnostics.harness.iter().take(1).map(|line| format!("harness: {line}")));
+    reasons
+}

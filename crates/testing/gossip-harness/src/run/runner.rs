@@ -1,0 +1,342 @@
+//! One test run: start the cluster, apply load and faults, heal the faults, check liveness, read the final state, and write the
+//! reports.
+
+mod digest;
+mod finish;
+mod programs;
+mod results;
+mod stage;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use gossip_check::history::Recording;
+use gossip_check::judge::{Diagnostics, Starvation, Validity, Verdict};
+use gossip_client::{Client, Options, Tls};
+use tokio::sync::watch;
+
+use self::results::{Store, StoredRun, Times};
+use self::stage::Stage;
+use crate::cluster::logs;
+use crate::cluster::machine::is_resource_error;
+use crate::cluster::{Cluster, NodeEnded, Plan, Tuning};
+use crate::faults::schedule::{self, Schedule};
+use crate::load::gate::PauseBarrier;
+use crate::load::workload::{Caller, Duplicates, Kind, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
+use crate::record::recorder::Recorder;
+use crate::record::result::RunResult;
+use crate::record::store::Folder;
+use crate::run::mutants;
+use crate::run::progress::Progress;
+use crate::run::spec::Spec;
+use crate::run::starvation::{self, Monitor};
+use crate::run::verdict::{Conditions, OUT_OF_RESOURCES, RULES};
+
+/// The timeout for one attempt of a worker's call.
+const ATTEMPT: Duration = Duration::from_secs(1);
+/// The number of clients that finish the remaining shards after the load.
+const CLOSERS: usize = 8;
+/// The lease duration used to finish the remaining shards at the end.
+const CLOSING_LEASE: Duration = Duration::from_secs(10);
+/// The outcome of a run.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The overall verdict, including failures outside the history.
+    pub validity: Validity,
+    /// The checker's verdict, with the failures outside the history attached.
+    pub verdict: Verdict,
+    /// The summary that `result.json` holds.
+    pub result: RunResult,
+    /// The folder of the results.
+    pub folder: PathBuf,
+    /// The errors for files that could not be written.
+    pub unwritten: Vec<String>,
+    /// The report, as printed.
+    pub report: String,
+}
+
+/// A run that is prepared but not started.
+#[derive(Debug)]
+pub struct Run {
+    spec: Spec,
+    mix: Mix,
+    schedule: Schedule,
+    digest: String,
+    /// The command that repeats the run.
+    command: String,
+}
+
+impl Run {
+    /// Generates the schedule and the sessions from the seed.
+    pub fn new(spec: Spec) -> Self {
+        let mix = spec.workload.mix();
+        let mut schedule = spec.schedule();
+        if let Some(kept) = &spec.faults {
+            schedule.keep(kept);
+        }
+        let digest = schedule.digest(&mix.intents(spec.seed, spec.concurrency));
+        Run { command: spec.command(), spec, mix, schedule, digest }
+    }
+
+    /// The digest of the schedule and the planned operations.
+    pub fn digest(&self) -> &str {
+        &self.digest
+    }
+
+    /// The steps that the nemesis will execute.
+    pub fn schedule(&self) -> &Schedule {
+        &self.schedule
+    }
+
+    /// The conditions that are known before the run starts.
+    fn conditions(&self) -> Conditions {
+        let replayed = self.spec.replay.is_some();
+        Conditions { rules: RULES, replayed, must_overlap: self.spec.must_overlap(), ..Conditions::default() }
+    }
+
+    /// How many faults are planned.
+    pub fn faults(&self) -> usize {
+        self.schedule.faults()
+    }
+
+    /// Executes the run. `stop` becomes true when the user interrupts it.
+    ///
+    /// # Errors
+    /// The harness failed.
+    pub async fn execute(&self, stop: watch::Receiver<bool>, progress: &Progress) -> Result<Outcome> {
+        let spec = &self.spec;
+        let folder = Folder::create(&spec.store, &format!("{}-{}", spec.workload.name(), spec.nemesis.name()))?;
+        folder.write("schedule.edn", &self.schedule.to_edn())?;
+        progress.print(&format!("starting {} nodes; results in {}", spec.nodes, folder.path().display()));
+        let binary = spec.binary().map_err(anyhow::Error::msg)?;
+        let logs = folder.path().to_owned();
+        let mutant = spec.mutant.clone().filter(|mutant| mutants::is_node_bug(mutant));
+        let older = spec.old_bin.clone();
+        let plan = Plan {
+            nodes: spec.nodes,
+            binary,
+            older,
+            mutant,
+            tls: spec.tls,
+            records_syncs: self.schedule.records_syncs(),
+            tuning: Tuning::draw(spec.seed),
+            backup: None,
+            logs,
+        };
+        let mut early = stop.clone();
+        let started = tokio::select! {
+            started = Cluster::start(plan) => started.context("starting the cluster"),
+            _ = early.wait_for(|stop| *stop) => Err(anyhow::anyhow!("interrupted while the nodes started")),
+        };
+        let cluster = match started {
+            Ok(cluster) => cluster,
+            Err(error) => return self.never_served(&folder, error),
+        };
+        let recorder = Recorder::start();
+        let wall = std::time::SystemTime::now();
+        let mut store = Store::begin(self, &folder, &recorder, wall);
+        let monitor = Monitor::start();
+        let mut stage = Stage::new(self, cluster, recorder, folder.path());
+        let measured = stage.play(stop.clone(), progress).await;
+        if *stop.borrow() {
+            // An incomplete run must not be reported as valid.
+            stage.diagnostics.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
+        }
+        stage.cluster.stop().await;
+        let (coverage, checkers) = (stage.coverage.clone(), std::mem::take(&mut stage.checkers));
+        let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
+        store.put("executed.edn", Ok(executed.to_edn()));
+        diagnostics.notes.push(format!("tuning: {}", Tuning::draw(spec.seed)));
+        let starved = monitor.finish();
+        let starvation = starvation::in_history(&starved, starvation::unix_ms(wall));
+        missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
+        for (time, missed) in missed_deadlines {
+            match starvation.explain(&missed, time, Starvation::RECOVERY_NS) {
+                Some(explained) => diagnostics.harness.push(explained),
+                None => diagnostics.system.push(missed),
+            }
+        }
+        let ops = recorder.history();
+        events.add_history(&ops);
+        for name in (0..spec.nodes).map(schedule::node_name) {
+            // An unreadable log is reported below.
+            events.add_log(&String::from_utf8_lossy(
+                &std::fs::read(folder.file(&format!("{name}.log"))).unwrap_or_default(),
+            ));
+        }
+        let coverage = coverage.counts(&ops);
+        store.conditions =
+            Conditions { steps, starved, events: events.counts(), coverage, checkers, ..self.conditions() };
+        diagnostics.system.extend(cluster.deaths().iter().cloned());
+        check_logs(spec.nodes, &folder, &mut diagnostics);
+        if let Some(lack) = cluster.lack() {
+            excuse(&mut diagnostics, lack);
+        }
+        let seconds = measured.unwrap_or_else(|error| {
+            diagnostics.harness.push(format!("{error:#}"));
+            spec.time_limit as f64
+        });
+        let times = Times::new(seconds, wall);
+        store.end(self, &diagnostics, times);
+        // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
+        tokio::task::block_in_place(|| store.judge(self, &Recording { ops, truncated: None }, diagnostics, times))
+    }
+
+    /// Reports a node that exited before the load as a failure of the service.
+    fn never_served(&self, folder: &Folder, error: anyhow::Error) -> Result<Outcome> {
+        let Some(ended) = error.downcast_ref::<NodeEnded>() else { return Err(error) };
+        let mut diagnostics = Diagnostics { system: vec![format!("{error:#}")], ..Diagnostics::default() };
+        check_logs(self.spec.nodes, folder, &mut diagnostics);
+        if let Some(lack) = &ended.lack {
+            excuse(&mut diagnostics, lack.clone());
+        }
+        let times = Times::new(0.0, std::time::SystemTime::now());
+        let mut store = Store::begin(self, folder, &Recorder::start(), std::time::SystemTime::now());
+        store.end(self, &diagnostics, times);
+        store.judge(self, &Recording { ops: Vec::new(), truncated: None }, diagnostics, times)
+    }
+
+    /// Creates a caller with its own connections, process numbers and random streams.
+    fn caller(&self, shared: &Shared, process: usize, lease: Duration, options: Options) -> Result<Caller> {
+        let spec = &self.spec;
+        let start = Start {
+            endpoints: shared.nodes.iter().map(|node| node.address.clone()).collect(),
+            options,
+            tls: shared.tls.clone(),
+            recorder: shared.recorder.clone(),
+            process: i64::try_from(process)?,
+            step: process_step(spec)?,
+            lease,
+            seed: spec.seed,
+            rate: spec.rate,
+            duplicates: shared.duplicates.clone(),
+        };
+        Ok(Caller::new(start)?)
+    }
+
+    /// Client options with few retries, so that the outcome of a call often stays unknown.
+    fn worker_options(&self, retries: u32) -> Options {
+        let attempt = ATTEMPT.min(Duration::from_millis(self.spec.workload.lease_ms()) / 2);
+        Options { deadline: attempt * 2, attempt, retries, ..Options::default() }
+    }
+
+    /// The client shared by the background load and every second worker. It is busy enough to use its pipeline.
+    fn shared_client(&self, nodes: &[NodeAddress], tls: Option<Tls>) -> Result<Client> {
+        let endpoints = nodes.iter().map(|node| node.address.clone()).collect();
+        Ok(Client::lazy_tls(endpoints, self.worker_options(3), tls)?)
+    }
+
+    fn workers(&self, shared: &Shared) -> Result<Vec<Worker>> {
+        let lease = Duration::from_millis(self.spec.workload.lease_ms());
+        let worker = |number: usize| -> Result<Worker> {
+            // With one retry, a call often ends with a rejection that follows a lost response.
+            let retries = if number % 4 == 1 { 1 } else { 3 };
+            let caller = self.caller(shared, number, lease, self.worker_options(retries))?;
+            Ok(Worker {
+                number,
+                nodes: shared.nodes.clone(),
+                caller: if number.is_multiple_of(2) {
+                    caller.with_client(shared.shared_client.clone())
+                } else {
+                    caller
+                },
+                mix: self.mix,
+                seed: self.spec.seed,
+                rotation: shared.rotation.clone(),
+                gate: shared.gate.clone(),
+                over: shared.over.subscribe(),
+                lease,
+            })
+        };
+        (0..self.spec.concurrency).map(worker).collect()
+    }
+
+    /// The clients that finish the remaining shards. The first also creates the initial runs and does the final reads.
+    fn closers(&self, shared: &Shared) -> Result<Vec<Caller>> {
+        let closer = |n| self.caller(shared, self.spec.concurrency + n, CLOSING_LEASE, Options::default());
+        (0..CLOSERS).map(closer).collect()
+    }
+
+    /// Watches the gossip, if there is more than one node.
+    fn watcher(&self, shared: &Shared) -> Result<Option<Watcher>> {
+        if self.spec.nodes == 1 {
+            return Ok(None);
+        }
+        // Gossip views are large, and would dominate the history of any other workload.
+        let interval = Duration::from_millis(if self.spec.workload == Kind::GossipConvergence { 250 } else { 1_000 });
+        let options = Options { deadline: ATTEMPT, attempt: ATTEMPT / 2, retries: 0, ..Options::default() };
+        let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 1, CLOSING_LEASE, options)?;
+        Ok(Some(Watcher::new(caller, shared.nodes.clone(), interval)))
+    }
+}
+
+/// Process numbers are assigned to the workers, then the clients that finish remaining shards, the real programs and the watcher.
+/// Each adds this step to get a new one.
+fn process_step(spec: &Spec) -> Result<i64> {
+    Ok(i64::try_from(spec.concurrency + CLOSERS + 2)?)
+}
+
+/// Checks a stored run again and rewrites its reports.
+///
+/// # Errors
+/// The folder contains no run, or the run cannot be read.
+pub fn analyze(folder: &Path) -> Result<Outcome> {
+    let folder = Folder::open(folder)?;
+    let StoredRun { run, mut diagnostics, times, conditions, ended } = results::read_stored_run(&folder)?;
+    let mut recording = results::read_history(&folder)?;
+    if !ended {
+        check_logs(run.spec.nodes, &folder, &mut diagnostics);
+        recording
+            .truncated
+            .get_or_insert_with(|| "the harness was killed before the run finished, or its disk was full".into());
+    }
+    let mut store = Store::of(folder, conditions);
+    store.keep_original_reports();
+    store.judge(&run, &recording, diagnostics, times)
+}
+
+/// Whether this history belongs to a run that was interrupted or is still in progress.
+pub fn is_unfinished(history: &Path) -> bool {
+    results::is_unfinished(history)
+}
+
+/// The state that the tasks of a run share.
+#[derive(Debug)]
+struct Shared {
+    recorder: Recorder,
+    nodes: Vec<NodeAddress>,
+    tls: Option<Tls>,
+    shared_client: Client,
+    gate: PauseBarrier,
+    duplicates: Duplicates,
+    rotation: Rotation,
+    over: watch::Sender<bool>,
+}
+
+/// Collects the panics and errors in the nodes' logs. Exhausted resources count as harness errors.
+fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) {
+    for name in (0..nodes).map(schedule::node_name) {
+        let (lines, count) = match logs::bad_lines(&folder.file(&format!("{name}.log"))) {
+            Ok(found) => found,
+            Err(error) => {
+                diagnostics.harness.push(format!("{error:#}"));
+                continue;
+            }
+        };
+        let kept = lines.len();
+        let (lacks, bad): (Vec<String>, Vec<String>) = lines.into_iter().partition(|line| is_resource_error(line));
+        diagnostics.harness.extend(lacks.iter().map(|line| format!("{name}.log:{line}")));
+        diagnostics.system.extend(bad.iter().map(|line| format!("{name}.log:{line}")));
+        if count > kept && !bad.is_empty() {
+            diagnostics.system.push(format!("{name}.log: {} more", count - kept));
+        }
+    }
+}
+
+/// If the machine ran out of a resource, reports the other failures as harness problems instead of failures in the
+/// service.
+fn excuse(diagnostics: &mut Diagnostics, lack: String) {
+    diagnostics.harness.push(format!("{OUT_OF_RESOURCES}: {lack}"));
+    diagnostics.harness.append(&mut diagnostics.system);
+}

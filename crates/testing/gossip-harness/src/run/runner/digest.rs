@@ -1,0 +1,30 @@
+//! Compares the nodes' states after the load.
+
+use std::time::Duration;
+
+use gossip_client::{Agreement, Client, Options};
+
+use crate::cluster::Cluster;
+use crate::record::result::{CheckerResult, DIGEST, Status};
+
+/// How long the comparison is repeated while it has no verdict.
+const TIME_LIMIT: Duration = Duration::from_secs(30);
+
+/// `None` for a single node.
+pub(super) async fn compare(cluster: &Cluster) -> Option<CheckerResult> {
+    let endpoints: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
+    if endpoints.len() < 2 {
+        return None;
+    }
+    let options = Options { deadline: TIME_LIMIT, ..Options::default() };
+    let compared = async { Client::lazy_tls(endpoints, options, cluster.tls.clone())?.compare_states().await };
+    let (verdict, detail) = match compared.await {
+        Ok(comparison) => match comparison.agreement() {
+            Agreement::Equal => (Status::Pass, comparison.to_string()),
+            Agreement::Different => (Status::Fail, comparison.to_string()),
+            Agreement::Unknown(_) => (Status::Unknown, comparison.to_string()),
+        },
+        Err(error) => (Status::Unknown, format!("cannot compare: {error}")),
+    };
+    Some(CheckerResult { name: DIGEST.into(), verdict, detail })
+}

@@ -1,0 +1,69 @@
+//! Runs a workload's `gossipctl` processes in the background.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use gossip_check::judge::Diagnostics;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::CLOSERS;
+use crate::cluster::{Cluster, Watchdog};
+use crate::load::gossipctl::{self, Settings};
+use crate::load::workload::Kind;
+use crate::load::{job, lock, pool};
+use crate::record::recorder::Recorder;
+use crate::run::spec::Spec;
+
+/// The background task. Dropping it kills the processes.
+pub(super) struct Programs {
+    /// Returns the failures of `gossipctl` itself.
+    task: JoinSet<Result<Vec<String>>>,
+    over: watch::Sender<bool>,
+}
+
+impl Programs {
+    /// Returns `None` if the workload does not use `gossipctl`.
+    pub(super) fn start(
+        spec: &Spec,
+        cluster: &Cluster,
+        recorder: &Recorder,
+        folder: &Path,
+        liveness: Duration,
+    ) -> Result<Option<Self>> {
+        if !spec.workload.uses_gossipctl() {
+            return Ok(None);
+        }
+        let settings = Settings {
+            binary: gossipctl::binary(&spec.binary().map_err(anyhow::Error::msg)?),
+            mutant: spec.mutant.clone(),
+            endpoints: cluster.nodes.iter().map(|node| node.address.to_string()).collect(),
+            environment: cluster.environment(),
+            has_old_nodes: spec.old_bin.is_some(),
+            recorder: recorder.clone(),
+            process: i64::try_from(spec.concurrency + CLOSERS)?,
+            step: super::process_step(spec)?,
+            seed: spec.seed,
+            folder: folder.to_owned(),
+            watchdog: Arc::new(Watchdog::start()?),
+            liveness,
+        };
+        let over = watch::Sender::new(false);
+        let mut task = JoinSet::new();
+        match spec.workload {
+            Kind::Lock => task.spawn(lock::run(settings, over.subscribe())),
+            Kind::Rebalance => task.spawn(pool::run(settings, over.subscribe())),
+            _ => task.spawn(job::run(settings, over.subscribe())),
+        };
+        Ok(Some(Programs { task, over }))
+    }
+
+    /// Lets the processes finish, and records their outcomes. The faults must have ended.
+    pub(super) async fn finish(mut self, diagnostics: &mut Diagnostics) -> Result<()> {
+        self.over.send_replace(true);
+        diagnostics.system.extend(self.task.join_next().await.context("the task is missing")???);
+        Ok(())
+    }
+}

@@ -1,0 +1,317 @@
+//! Stores a run's files, and produces its verdict and reports.
+
+use std::path::Path;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result};
+use gossip_check::history::{self, Recording};
+use gossip_check::judge::Diagnostics;
+use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
+use serde::{Deserialize, Serialize};
+
+use super::{Outcome, Run};
+use crate::cluster::logs;
+use crate::faults::schedule::{Planner, node_name};
+use crate::record::history_file::HistoryFile;
+use crate::record::recorder::Recorder;
+use crate::record::result::{self, RunResult};
+use crate::record::store::Folder;
+use crate::run::names;
+use crate::run::spec::Spec;
+use crate::run::starvation::unix_ms;
+use crate::run::verdict::{Conditions, Criteria};
+
+/// The duration of the load, and the wall-clock time at which the history began.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Times {
+    seconds: f64,
+    wall: SystemTime,
+}
+
+impl Times {
+    pub(super) fn new(seconds: f64, wall: SystemTime) -> Self {
+        Times { seconds, wall }
+    }
+}
+
+/// The content of `run.json`: the run metadata that is not in the history.
+#[derive(Debug, Deserialize, Serialize)]
+struct RunMetadata {
+    workload: String,
+    nemesis: String,
+    nodes: usize,
+    time_limit: u64,
+    concurrency: usize,
+    rate: f64,
+    seed: u64,
+    faults: Option<Vec<usize>>,
+    mutant: Option<String>,
+    worker: Option<PathBuf>,
+    #[serde(default)]
+    old_bin: Option<PathBuf>,
+    #[serde(default)]
+    tls: bool,
+    #[serde(default)]
+    flood: Option<usize>,
+    #[serde(default)]
+    reproduction: Option<String>,
+    #[serde(default)]
+    conditions: Conditions,
+    schedule_digest: String,
+    load_seconds: f64,
+    /// The start of the history, in milliseconds since 1970.
+    wall_ms: u64,
+    trouble_of_nodes: Vec<String>,
+    trouble_of_harness: Vec<String>,
+    #[serde(default)]
+    measured: Vec<String>,
+    /// False until the run has ended and its history is complete.
+    #[serde(default = "yes")]
+    ended: bool,
+}
+
+/// The default for `ended`: earlier builds wrote `run.json` only at the end of a run.
+fn yes() -> bool {
+    true
+}
+
+fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Times, ended: bool) -> Result<String> {
+    let spec = &run.spec;
+    let note = RunMetadata {
+        workload: spec.workload.name().into(),
+        nemesis: spec.nemesis.name().into(),
+        nodes: spec.nodes,
+        time_limit: spec.time_limit,
+        concurrency: spec.concurrency,
+        rate: spec.rate,
+        seed: spec.seed,
+        faults: spec.faults.clone(),
+        mutant: spec.mutant.clone(),
+        worker: spec.worker.clone(),
+        old_bin: spec.old_bin.clone(),
+        tls: spec.tls,
+        flood: spec.flood,
+        reproduction: Some(run.command.clone()),
+        conditions: conditions.clone(),
+        schedule_digest: run.digest.clone(),
+        load_seconds: times.seconds,
+        wall_ms: unix_ms(times.wall),
+        trouble_of_nodes: diagnostics.system.clone(),
+        trouble_of_harness: diagnostics.harness.clone(),
+        measured: diagnostics.notes.clone(),
+        ended,
+    };
+    Ok(serde_json::to_string_pretty(&note)? + "\n")
+}
+
+/// A stored run.
+pub(super) struct StoredRun {
+    pub(super) run: Run,
+    pub(super) diagnostics: Diagnostics,
+    pub(super) times: Times,
+    pub(super) conditions: Conditions,
+    /// Whether the run was completed.
+    pub(super) ended: bool,
+}
+
+/// Reads a folder's `run.json`.
+pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
+    let path = folder.file("run.json");
+    let text = std::fs::read_to_string(&path).with_context(|| {
+        let what = "not the folder of a `gossip-verify test` run, or the run ended before its load; use `gossip-verify check` for a history file";
+        format!("reading {}: {what}", path.display())
+    })?;
+    let note: RunMetadata = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
+    let spec = Spec {
+        workload: names::workload(&note.workload).map_err(anyhow::Error::msg)?,
+        nemesis: names::nemeses(&note.nemesis).map_err(anyhow::Error::msg)?,
+        nodes: note.nodes,
+        time_limit: note.time_limit,
+        concurrency: note.concurrency,
+        rate: note.rate,
+        seed: note.seed,
+        faults: note.faults,
+        // The planner version matters only for a run without a stored reproduction command.
+        planner: Planner { version: 1, ..Planner::default() },
+        replay: None,
+        mutant: note.mutant,
+        worker: note.worker,
+        old_bin: note.old_bin,
+        tls: note.tls,
+        flood: note.flood,
+        store: folder.path().to_owned(),
+    };
+    let command = note.reproduction.unwrap_or_else(|| spec.command());
+    let run = Run { digest: note.schedule_digest, command, ..Run::new(spec) };
+    let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
+    let diagnostics =
+        Diagnostics { system: note.trouble_of_nodes, harness: note.trouble_of_harness, notes: note.measured };
+    let times = Times { seconds: note.load_seconds, wall };
+    Ok(StoredRun { run, diagnostics, times, conditions: note.conditions, ended: note.ended })
+}
+
+/// Whether this history belongs to a run that was interrupted or is still in progress.
+pub(super) fn is_unfinished(history: &Path) -> bool {
+    let note = std::fs::read_to_string(history.with_file_name("run.json"));
+    let note = note.ok().and_then(|text| serde_json::from_str::<RunMetadata>(&text).ok());
+    history.ends_with(HISTORY) && note.is_some_and(|note| !note.ended)
+}
+
+pub(super) fn read_history(folder: &Folder) -> Result<Recording> {
+    let [plain, packed] = [HISTORY, PACKED].map(|name| folder.file(name));
+    Ok(history::load(if packed.exists() && !plain.exists() { &packed } else { &plain })?)
+}
+
+const HISTORY: &str = "history.edn";
+/// The history's name after `gzip`.
+const PACKED: &str = "history.edn.gz";
+
+/// Writes a run's files. It collects write errors, so that a full disk cannot prevent the verdict from being reported.
+#[derive(Debug)]
+pub(super) struct Store {
+    folder: Folder,
+    pub(super) conditions: Conditions,
+    history: Option<HistoryFile>,
+    unwritten: Vec<String>,
+}
+
+impl Store {
+    /// Opens the folder of a stored run.
+    pub(super) fn of(folder: Folder, conditions: Conditions) -> Store {
+        Store { folder, conditions, history: None, unwritten: Vec::new() }
+    }
+
+    /// Writes `run.json` and starts the history file, so that the run can be analyzed even if the harness crashes.
+    pub(super) fn begin(run: &Run, folder: &Folder, recorder: &Recorder, wall: SystemTime) -> Store {
+        let history = HistoryFile::start(recorder.clone(), folder.file(HISTORY));
+        let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
+        store.put("run.json", note(run, &store.conditions, &Diagnostics::default(), Times::new(0.0, wall), false));
+        store.folder.point_latest();
+        // Ignore these errors, because the file is written again at the end of the run.
+        store.unwritten.clear();
+        store
+    }
+
+    /// Writes the rest of the history and the final `run.json`.
+    pub(super) fn end(&mut self, run: &Run, diagnostics: &Diagnostics, times: Times) {
+        let kept = self.history.take().map_or(Ok(()), HistoryFile::finish);
+        self.put("run.json", note(run, &self.conditions, diagnostics, times, kept.is_ok()));
+        self.unwritten.extend(kept.err().map(|error| format!("{error:#}")));
+    }
+
+    /// Copies the original reports. Errors are not fatal, so that a run in a read-only folder can still be checked.
+    pub(super) fn keep_original_reports(&mut self) {
+        self.unwritten.extend(self.folder.keep_original_reports().err().map(|error| format!("{error:#}")));
+    }
+
+    pub(super) fn put(&mut self, name: &str, text: Result<String>) {
+        let written = text.and_then(|text| self.folder.write(name, &text));
+        self.unwritten.extend(written.err().map(|error| format!("{error:#}")));
+    }
+
+    /// Checks the history, and writes the reports.
+    pub(super) fn judge(
+        mut self,
+        run: &Run,
+        recording: &Recording,
+        mut diagnostics: Diagnostics,
+        times: Times,
+    ) -> Result<Outcome> {
+        let ops = &recording.ops;
+        let Spec { workload, nemesis, nodes, .. } = run.spec;
+        let nodes: &[String] = &(0..nodes).map(node_name).collect::<Vec<_>>();
+        let criteria =
+            Criteria { workload, nemesis, nodes, conditions: &self.conditions, zero_ms: unix_ms(times.wall) };
+        let verdict = criteria.judge(recording, &mut diagnostics)?.with_diagnostics(diagnostics);
+        // An interrupted run has no recorded duration.
+        let last = ops.last().map_or(0.0, |op| op.time as f64 / 1e9);
+        let info = info(run, if times.seconds > 0.0 { times.seconds } else { last });
+        let report = text(&info, &verdict, ops);
+        let logs: Vec<NodeLog> = (0..run.spec.nodes).map(|node| self.log(node_name(node), times.wall)).collect();
+        self.put("report.txt", Ok(report.clone()));
+        self.put("results.edn", Ok(results_edn(&info, &verdict)));
+        self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
+        let Conditions { events, coverage, .. } = self.conditions.clone();
+        let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict) };
+        self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
+        let validity = verdict.validity;
+        let folder = self.folder.path().to_owned();
+        Ok(Outcome { validity, verdict, result, folder, unwritten: self.unwritten, report })
+    }
+
+    /// A missing log is replaced by its error message.
+    fn log(&self, node: String, wall: SystemTime) -> NodeLog {
+        let lines = logs::timed_lines(&self.folder.file(&format!("{node}.log")), wall);
+        NodeLog { node, lines: lines.unwrap_or_else(|error| vec![(0, format!("{error:#}"))]) }
+    }
+}
+
+fn info(run: &Run, seconds: f64) -> RunInfo {
+    let spec = &run.spec;
+    RunInfo {
+        title: "JEPSEN REPORT".into(),
+        workload: spec.workload.name().into(),
+        nemesis: spec.nemesis.name().into(),
+        nodes: (0..spec.nodes).map(node_name).collect(),
+        duration_s: seconds,
+        concurrency: spec.concurrency,
+        seed: spec.seed,
+        schedule_digest: run.digest.clone(),
+        repro: run.command.clone(),
+        stored: true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_check::judge::Validity;
+
+    use super::*;
+    use crate::faults::schedule::Nemesis;
+    use crate::load::workload::Kind;
+
+    fn run(store: &std::path::Path) -> Run {
+        Run::new(Spec {
+            workload: Kind::ShardAcquisition,
+            nemesis: Nemesis::None,
+            nodes: 1,
+            time_limit: 1,
+            concurrency: 2,
+            rate: 10.0,
+            seed: 1,
+            faults: None,
+            planner: Planner::default(),
+            replay: None,
+            mutant: None,
+            worker: None,
+            old_bin: None,
+            tls: false,
+            flood: None,
+            store: store.to_owned(),
+        })
+    }
+
+    #[test]
+    fn an_unwritable_store_does_not_hide_the_verdict() {
+        let root = tempfile::tempdir().unwrap();
+        let run = run(root.path());
+        let recorder = Recorder::start();
+        let folder = Folder::create(root.path(), "w-n").unwrap();
+        let mut store = Store::begin(&run, &folder, &recorder, SystemTime::now());
+        while !folder.file(HISTORY).exists() {
+            std::thread::yield_now();
+        }
+        std::fs::remove_dir_all(folder.path()).unwrap();
+        let diagnostics = Diagnostics { system: vec!["n1 ended by itself".into()], ..Diagnostics::default() };
+        let times = Times::new(1.0, SystemTime::now());
+        store.end(&run, &diagnostics, times);
+        let recording = Recording { ops: recorder.history(), truncated: None };
+        let outcome = store.judge(&run, &recording, diagnostics, times).unwrap();
+        assert_eq!(outcome.validity, Validity::False);
+        assert!(outcome.report.contains("n1 ended by itself"), "{}", outcome.report);
+        for name in ["run.json", "report.txt", "results.edn", "report.html"] {
+            assert!(outcome.unwritten.iter().any(|line| line.contains(name)), "{name}: {:?}", outcome.unwritten);
+        }
+    }
+}

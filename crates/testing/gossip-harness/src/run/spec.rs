@@ -1,0 +1,332 @@
+//! The validated options of one run.
+
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use crate::faults::power_loss;
+use crate::faults::schedule::{Nemesis, Planner, Schedule, Shape};
+use crate::load::workload::Kind;
+use crate::load::{gossipctl, job, lock, scan};
+
+/// A stored schedule that a run repeats.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Replay {
+    /// The file that it was read from.
+    pub path: PathBuf,
+    /// The schedule.
+    pub schedule: Schedule,
+}
+
+/// The options of a run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Spec {
+    /// The workload.
+    pub workload: Kind,
+    /// The nemesis.
+    pub nemesis: Nemesis,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// Seconds of load.
+    pub time_limit: u64,
+    /// The number of workers.
+    pub concurrency: usize,
+    /// Operations per second over all workers.
+    pub rate: f64,
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// Only these faults of the schedule, by number.
+    pub faults: Option<Vec<usize>>,
+    /// How the faults are arranged.
+    pub planner: Planner,
+    /// A stored schedule that replaces the planned faults.
+    pub replay: Option<Replay>,
+    /// The planted bug.
+    pub mutant: Option<String>,
+    /// The node's binary, if specified.
+    pub worker: Option<PathBuf>,
+    /// The older build with which the nodes begin.
+    pub old_bin: Option<PathBuf>,
+    /// Whether nodes and clients use TLS.
+    pub tls: bool,
+    /// The number of callers with which a tenant at its quota floods the cluster.
+    pub flood: Option<usize>,
+    /// The folder for the results.
+    pub store: PathBuf,
+}
+
+/// The minimum and maximum of `--rate`.
+const RATES: (f64, f64) = (0.01, 1_000_000.0);
+/// The maximum of `--flood`.
+const MAX_FLOOD: usize = 50_000;
+/// The maximum of `--time-limit`.
+pub const MAX_TIME_LIMIT_S: u64 = 7 * 24 * 3600;
+
+impl Spec {
+    /// The node's binary.
+    ///
+    /// # Errors
+    /// This program's own folder cannot be found.
+    pub fn binary(&self) -> Result<PathBuf, String> {
+        if let Some(path) = &self.worker {
+            return Ok(path.clone());
+        }
+        let own = std::env::current_exe().map_err(|error| format!("finding this program's own folder: {error}"))?;
+        Ok(own.with_file_name("gossip-worker"))
+    }
+
+    /// Checks that the node's binary runs and supports the planted bug. It creates no files.
+    ///
+    /// # Errors
+    /// A one-line message that identifies the invalid option.
+    pub fn probe(&self) -> Result<(), String> {
+        let binary = self.binary()?;
+        let builds = [("--worker", Some(&binary)), ("--old-bin", self.old_bin.as_ref())];
+        for (option, build) in builds.into_iter().filter_map(|(option, build)| Some((option, build?))) {
+            let answer = ask(option, build, &["--version"])?;
+            // A wrapper script may print nothing.
+            let other = !answer.stdout.is_empty() && !answer.stdout.starts_with(b"gossip-worker ");
+            if !answer.status.success() || other {
+                return Err(format!("{option} {}: is not a gossip-worker", build.display()));
+            }
+        }
+        let scanner = scan::binary(&binary);
+        if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
+            return Err(format!("--worker {}: the gossip-scan in the same folder does not run", binary.display()));
+        }
+        let gossipctl = gossipctl::binary(&binary);
+        if self.workload.uses_gossipctl() && !ask("--worker", &gossipctl, &["--version"])?.status.success() {
+            return Err(format!("--worker {}: the gossipctl in the same folder does not run", binary.display()));
+        }
+        self.probe_mutant()
+    }
+
+    /// The planted bug that needs a special build. `None` for a bug that the harness injects itself.
+    pub fn compiled_mutant(&self) -> Option<&String> {
+        self.mutant
+            .as_ref()
+            .filter(|mutant| power_loss::missing_sync(mutant).is_none() && *mutant != lock::IGNORES_FENCE)
+    }
+
+    /// Checks that the binary supports the planted bug, if there is one.
+    ///
+    /// # Errors
+    /// A one-line message that explains how to build such a binary.
+    pub fn probe_mutant(&self) -> Result<(), String> {
+        let Some(mutant) = self.compiled_mutant() else { return Ok(()) };
+        let binary = self.binary()?;
+        let (binary, command) = match mutant {
+            _ if scan::is_of_scanner(mutant) => (scan::binary(&binary), &["work"][..]),
+            _ if job::is_job_bug(mutant) => (gossipctl::binary(&binary), &["work"][..]),
+            _ => (binary, &[][..]),
+        };
+        let answer = ask("--worker", &binary, &[command, &["--mutant", mutant, "--help"]].concat())?;
+        if answer.status.success() {
+            return Ok(());
+        }
+        let complaint = String::from_utf8_lossy(&answer.stderr);
+        if complaint.contains("invalid value") {
+            return Err(format!("--mutant {mutant}: {} does not have this planted bug", binary.display()));
+        }
+        Err(format!(
+            "--mutant {mutant}: {} has no planted bugs: build it with `--features mutants` and pass it as --worker",
+            binary.display()
+        ))
+    }
+
+    /// Which of the schedule's `planned` faults are injected.
+    pub fn kept_faults(&self, planned: usize) -> Vec<usize> {
+        self.faults.clone().unwrap_or_else(|| (0..planned).collect())
+    }
+
+    /// Checks the options against each other.
+    ///
+    /// # Errors
+    /// A one-line message that identifies the invalid option.
+    pub fn check(&self) -> Result<(), String> {
+        let workload = self.workload.name();
+        let nemesis = self.nemesis.name();
+        if !matches!(self.nodes, 1 | 3 | 5) {
+            return Err(format!("--nodes {}: a cluster has 1, 3 or 5 nodes", self.nodes));
+        }
+        match self.nemesis.min_nodes() {
+            needed if self.nodes >= needed => {}
+            ..=3 => return Err(format!("--nodes 1: {nemesis} needs more than one node; use 3 or 5")),
+            needed => return Err(format!("--nodes {}: {nemesis} needs {needed} nodes", self.nodes)),
+        }
+        if self.nodes == 1 && self.workload == Kind::GossipConvergence {
+            return Err(format!("--nodes 1: {workload} needs more than one node; use 3 or 5"));
+        }
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
+            && self.workload != Kind::ScanExactlyOnce
+        {
+            return Err(format!("--mutant {mutant}: needs --workload scan-exactly-once"));
+        }
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| job::is_job_bug(mutant))
+            && self.workload != Kind::JobWithFailures
+        {
+            return Err(format!("--mutant {mutant}: needs --workload job-with-failures"));
+        }
+        if self.mutant.as_deref() == Some(lock::IGNORES_FENCE) && self.workload != Kind::Lock {
+            return Err(format!("--mutant {}: needs --workload lock", lock::IGNORES_FENCE));
+        }
+        if self.old_bin.is_some() && matches!(self.workload, Kind::Lock | Kind::Rebalance) {
+            return Err(format!(
+                "--workload {workload}: cannot be used with --old-bin, because it needs every node upgraded"
+            ));
+        }
+        let least = self.workload.min_concurrency();
+        if self.concurrency < least {
+            return Err(format!("--concurrency {}: {workload} needs at least {least}", self.concurrency));
+        }
+        if self.concurrency > 1_000 {
+            return Err(format!("--concurrency {}: at most 1000", self.concurrency));
+        }
+        if !(RATES.0..=RATES.1).contains(&self.rate) {
+            return Err(format!("--rate {}: must be from {} to {}", self.rate, RATES.0, RATES.1));
+        }
+        if self.time_limit > MAX_TIME_LIMIT_S {
+            return Err(format!("--time-limit {}: at most {MAX_TIME_LIMIT_S}, a week", self.time_limit));
+        }
+        if let Some(replay) = self.replay.as_ref().filter(|replay| !replay.schedule.is_of(self.nemesis)) {
+            let own = replay.schedule.nemesis().name();
+            return Err(format!("--nemesis {nemesis}: the faults in --schedule are {own}; omit --nemesis"));
+        }
+        if self.nemesis.rows().any(|row| row.needs_old_bin) != self.old_bin.is_some() {
+            return Err(format!("--nemesis {nemesis}: upgrade and --old-bin must be used together"));
+        }
+        if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {
+            let help = ask("--tls with --old-bin", old_bin, &["--help"])?;
+            if !String::from_utf8_lossy(&help.stdout).contains("--tls-cert") {
+                return Err(format!("--tls: --old-bin {} does not support TLS", old_bin.display()));
+            }
+        }
+        if let Some(callers) = self.flood {
+            if !(1..=MAX_FLOOD).contains(&callers) {
+                return Err(format!("--flood {callers}: must be from 1 to {MAX_FLOOD}"));
+            }
+            if self.old_bin.is_some() {
+                return Err("--flood: cannot be used with --old-bin, because quotas need every node upgraded".into());
+            }
+        }
+        if self.planner.overlap && self.planner.version_for(self.nemesis) == Some(1) {
+            return Err("--overlap: needs --planner 2 or later if the list includes combined".into());
+        }
+        self.check_time_limit()?;
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_some())
+            && !self.schedule().loses_power()
+        {
+            return Err(format!("--mutant {mutant}: needs --nemesis power-loss"));
+        }
+        if let Some(most) = self.faults.iter().flatten().max() {
+            let planned = self.schedule().faults();
+            if *most >= planned {
+                return Err(format!("--faults {most}: this run has {planned} faults, counted from 0"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_time_limit(&self) -> Result<(), String> {
+        let (needed_ms, why) = match &self.replay {
+            Some(replay) => {
+                (replay.schedule.steps.last().map_or(1, |step| step.at_ms), "the last step of --schedule is at".into())
+            }
+            None => (
+                self.planner.cycle_ms(self.nemesis, self.workload.lease_ms()),
+                format!("one {} fault and its recovery take up to", self.nemesis.name()),
+            ),
+        };
+        let needed = needed_ms.div_ceil(1000);
+        if self.time_limit < needed {
+            return Err(format!("--time-limit {}: {why} {needed} s", self.time_limit));
+        }
+        Ok(())
+    }
+
+    /// How much longer than its time limit the load may run, so that a delayed nemesis can finish its schedule.
+    pub fn max_extension(&self) -> Duration {
+        Duration::from_secs(self.time_limit.max(60))
+    }
+
+    /// Whether two node faults must be active at the same time for the run to be valid.
+    pub fn must_overlap(&self) -> bool {
+        self.replay.is_none() && self.faults.is_none() && self.planner.overlaps_node_faults(self.nemesis)
+    }
+
+    /// The command that repeats this run.
+    pub fn command(&self) -> String {
+        let mut line = format!(
+            "gossip-verify test --nodes {} --workload {} --nemesis {} --time-limit {} --concurrency {} --rate {} --test-seed {}",
+            self.nodes,
+            self.workload.name(),
+            self.nemesis.name(),
+            self.time_limit,
+            self.concurrency,
+            self.rate,
+            self.seed
+        );
+        if let Some(replay) = &self.replay {
+            line += &format!(" --schedule {}", quoted(&replay.path));
+        } else if let Some(version) = self.planner.version_for(self.nemesis) {
+            line += &format!(" --planner {version}");
+        }
+        if let Some(interval_ms) = self.planner.interval_ms {
+            line += &format!(" --nemesis-interval {}", interval_ms as f64 / 1000.0);
+        }
+        if self.planner.overlap {
+            line += " --overlap";
+        }
+        if self.planner.long_faults {
+            line += " --long-faults";
+        }
+        if let Some(faults) = &self.faults {
+            let numbers: Vec<String> = faults.iter().map(usize::to_string).collect();
+            line += &format!(" --faults {}", numbers.join(","));
+        }
+        if let Some(mutant) = &self.mutant {
+            line += &format!(" --mutant {}", quoted(mutant.as_ref()));
+        }
+        if let Some(worker) = &self.worker {
+            line += &format!(" --worker {}", quoted(worker));
+        }
+        if let Some(old_bin) = &self.old_bin {
+            line += &format!(" --old-bin {}", quoted(old_bin));
+        }
+        if self.tls {
+            line += " --tls";
+        }
+        if let Some(callers) = self.flood {
+            line += &format!(" --flood {callers}");
+        }
+        line
+    }
+
+    /// The complete schedule, before `--faults` is applied.
+    pub fn schedule(&self) -> Schedule {
+        if let Some(replay) = &self.replay {
+            return replay.schedule.clone();
+        }
+        let shape = Shape {
+            nodes: self.nodes,
+            workers: self.concurrency,
+            time_limit_ms: self.time_limit * 1000,
+            lease_ms: self.workload.lease_ms(),
+        };
+        self.planner.build(self.nemesis, self.seed, shape)
+    }
+}
+
+fn ask(option: &str, binary: &Path, arguments: &[&str]) -> Result<Output, String> {
+    let answer = Command::new(binary).args(arguments).stdin(Stdio::null()).output();
+    answer.map_err(|error| format!("{option} {}: {error}: build it, or pass its path", binary.display()))
+}
+
+/// Quotes a path for a shell, so that it is one word and is not mistaken for an option.
+pub fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let text = if text.starts_with('-') { format!("./{text}") } else { text.into_owned() };
+    // Quoting fails only for a NUL byte, which no path contains.
+    shlex::try_quote(&text).map_or_else(|_| text.clone(), Cow::into_owned)
+}

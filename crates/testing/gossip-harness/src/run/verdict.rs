@@ -1,0 +1,322 @@
+//! The pass criteria for a run of a workload under a nemesis.
+
+use gossip_check::faults::{Fault, HEAL};
+use gossip_check::history::{HistoryError, Op, Recording};
+use gossip_check::invariants::Invariant;
+use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Verdict, judge};
+use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
+use serde::{Deserialize, Serialize};
+
+use crate::faults::schedule::Nemesis;
+use crate::load::workload::Kind;
+use crate::record::result::CheckerResult;
+use crate::record::{coverage, events};
+use crate::run::starvation::{self, Period};
+
+/// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
+///
+/// * 0: the first Jepsen suite, which had its own workloads and coverage checks.
+/// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
+/// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
+/// * 3: also forbids declaring a reachable node dead, and checks availability.
+pub const RULES: u32 = 3;
+
+/// The time between two gossip exchanges initiated by a node, in nanoseconds.
+pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
+
+/// The start of the harness problem that reports a full disk or another exhausted resource.
+pub const OUT_OF_RESOURCES: &str = "the machine ran out of resources";
+
+/// How much of its schedule a run executed.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Steps {
+    /// The steps of the schedule.
+    pub planned: usize,
+    /// The steps that the nemesis reached.
+    pub executed: usize,
+    /// The executed steps that failed or had no effect.
+    pub ineffective: usize,
+}
+
+/// Run metadata that affects the verdict but is not in the history.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Conditions {
+    /// See [`RULES`].
+    pub rules: u32,
+    /// `None` if the steps were not counted.
+    pub steps: Option<Steps>,
+    /// The faults came from a stored schedule, so only the history shows how far the clocks were skewed.
+    pub replayed: bool,
+    /// The schedule has two node faults at the same time.
+    pub must_overlap: bool,
+    /// A scan ran beside the workload, so invariant S9 is required.
+    #[serde(default)]
+    pub scanned: bool,
+    /// When the machine was starved of CPU.
+    pub starved: Vec<Period>,
+    /// How often each rare event occurred. Empty if they were not counted.
+    #[serde(default)]
+    pub events: events::Counts,
+    /// The counts of the contract's coverage table. Empty if they were not counted.
+    #[serde(default)]
+    pub coverage: events::Counts,
+    /// The results of the checkers whose input is not in the history.
+    #[serde(default)]
+    pub checkers: Vec<CheckerResult>,
+}
+
+/// The defaults for a run that stored no conditions.
+impl Default for Conditions {
+    fn default() -> Self {
+        Conditions {
+            rules: 1,
+            steps: None,
+            replayed: false,
+            must_overlap: false,
+            scanned: false,
+            starved: Vec::new(),
+            events: events::Counts::new(),
+            coverage: events::Counts::new(),
+            checkers: Vec::new(),
+        }
+    }
+}
+
+/// The criteria for a run's verdict.
+#[derive(Clone, Copy, Debug)]
+pub struct Criteria<'a> {
+    /// The workload.
+    pub workload: Kind,
+    /// The nemesis.
+    pub nemesis: Nemesis,
+    /// The names of the cluster's nodes.
+    pub nodes: &'a [String],
+    /// The conditions that are not in the history.
+    pub conditions: &'a Conditions,
+    /// When the history's clock started, in milliseconds since 1970.
+    pub zero_ms: u64,
+}
+
+impl Criteria<'_> {
+    /// Checks the history. Adds gaps in the history or the schedule to `diagnostics`, which the caller merges into
+    /// the verdict.
+    ///
+    /// # Errors
+    /// The operations do not form a valid history.
+    pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Result<Verdict, HistoryError> {
+        let mut options = Options { truncated: recording.truncated.is_some(), ..self.options(&recording.ops) };
+        if diagnostics.harness.iter().any(|problem| problem.starts_with(OUT_OF_RESOURCES)) {
+            // Nodes may have died, which the history does not show.
+            options.availability_of = None;
+        }
+        diagnostics.harness.extend(recording.warning());
+        self.check_schedule(&recording.ops, diagnostics);
+        diagnostics.notes.extend(events::summary(&self.conditions.events));
+        diagnostics
+            .notes
+            .extend(coverage::summary(&self.conditions.coverage).map(|line| format!("contract coverage: {line}")));
+        diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
+        Ok(judge(&recording.ops, &options)?.with_checkers(self.conditions.checkers.iter().map(Into::into).collect()))
+    }
+
+    fn check_schedule(&self, ops: &[Op], diagnostics: &mut Diagnostics) {
+        let Some(Steps { planned, executed, ineffective }) = self.conditions.steps else { return };
+        if planned == 0 {
+            return;
+        }
+        diagnostics
+            .notes
+            .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} had no effect"));
+        // Earlier releases deliberately skipped the last steps of most runs.
+        let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
+        if executed < required {
+            diagnostics.harness.push(format!("the run stopped early after {executed} of {planned} steps"));
+        }
+        if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
+            diagnostics.harness.push("the workers sent no request while a fault was active".into());
+        }
+        let Overlap { node_faults, overlapping } = overlap(ops);
+        if overlapping > 0 {
+            diagnostics
+                .notes
+                .push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
+        } else if self.conditions.must_overlap {
+            diagnostics.harness.push("no two node faults overlapped".into());
+        }
+    }
+
+    fn options(&self, ops: &[Op]) -> Options {
+        let mut options = Options {
+            required: self.workload.required().into_iter().collect(),
+            rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
+            must_happen: self.must_happen(),
+            starvation: starvation::in_history(&self.conditions.starved, self.zero_ms),
+            availability_of: (self.conditions.rules >= 3).then(|| self.nodes.to_vec()),
+            forbid_false_deaths: self.conditions.rules >= 3,
+            ..Options::default()
+        };
+        options.required.extend(self.conditions.scanned.then_some(Invariant::S9));
+        if self.conditions.rules < 2 {
+            let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
+            options.gossip_bound_ns = has_views.then_some(8 * GOSSIP_ROUND_NS);
+        } else if self.nodes.len() > 1 {
+            let (healthy, degraded) = gossip_rounds(self.nodes.len());
+            options.required.insert(Invariant::G1);
+            // In a shorter run, no gossip update can miss its propagation deadline.
+            if ops.last().is_some_and(|op| op.time > healthy * GOSSIP_ROUND_NS)
+                || self.workload == Kind::GossipConvergence
+            {
+                options.required.insert(Invariant::G2);
+                options.gossip_bound_ns = Some(healthy * GOSSIP_ROUND_NS);
+                options.gossip_degraded_bound_ns = Some(degraded * GOSSIP_ROUND_NS);
+            }
+        }
+        options
+    }
+
+    /// The events that must occur for a run to be valid.
+    fn must_happen(&self) -> Vec<RequiredEvent> {
+        if self.conditions.rules == 0 {
+            // Rules version 0 is the legacy Jepsen suite, which checks fault coverage itself.
+            return Vec::new();
+        }
+        let mut wanted: Vec<RequiredEvent> =
+            self.nemesis.rows().flat_map(|row| row.must_take_effect).map(|ops| any(ops)).collect();
+        if !wanted.is_empty() {
+            // Without a grant after the last fault, the run does not show that fault's effect.
+            // Slow syncs only prepare a power loss.
+            let faults = Fault::scheduled().filter(|fault| *fault != Fault::SlowSync);
+            let faults = faults.map(|fault| fault.start().to_owned()).collect();
+            wanted.push(RequiredEvent::GrantAfterFaults { faults, before: HEAL.into() });
+        }
+        wanted.extend(of_workload(self.workload, self.nemesis));
+        wanted
+    }
+}
+
+/// The gossip rounds within which a metadata update must reach every node: in a healthy cluster, and in one with a fault.
+///
+/// The first bound is O(log n). During a fault a node may be able to reach only one peer, which it picks once in n - 1 rounds on
+/// average. The second bound limits the chance of a false alarm to about one in a million.
+fn gossip_rounds(nodes: usize) -> (i64, i64) {
+    let log2 = i64::from(nodes.next_power_of_two().ilog2());
+    let peers = i64::try_from(nodes - 1).unwrap_or(i64::MAX);
+    (2 * log2 + 4, peers.saturating_mul(6))
+}
+
+fn any(faults: &[&str]) -> RequiredEvent {
+    RequiredEvent::Fault(faults.iter().map(|&f| f.to_owned()).collect())
+}
+
+/// The events that a workload is designed to exercise.
+fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
+    use Nemesis as N;
+    let mut wanted = Vec::new();
+    if workload == Kind::FullLifecycle {
+        wanted.push(RequiredEvent::Success("delete-run".into()));
+        wanted.push(RequiredEvent::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
+    }
+    if workload == Kind::ScanExactlyOnce {
+        // The run needs an uncommitted page. Without one, a report that wrongly includes such pages would pass.
+        wanted.push(any(&["strand-page"]));
+    }
+    if workload == Kind::JobWithFailures {
+        wanted.extend([any(&["split-job"]), any(&["break-worker"])]);
+    }
+    if workload == Kind::Lock {
+        wanted.push(RequiredEvent::Success("read-set".into()));
+        wanted.push(RequiredEvent::Refusal { f: "update-set".into(), reason: "stale-fence".into() });
+    }
+    if workload == Kind::Rebalance {
+        wanted.extend(["change-pool", "read-owners", "read-journal"].map(|f| RequiredEvent::Success(f.into())));
+    }
+    if workload.lets_leases_run_out() {
+        let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
+        wanted.push(if stalls {
+            // Workers that deliberately write late let leases expire even without a pause.
+            RequiredEvent::LeaseExpiryDuring { start: Fault::Pause.start().into(), stop: Fault::Pause.stop().into() }
+        } else {
+            RequiredEvent::LeaseExpiry
+        });
+    }
+    wanted
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_check::history::read_str;
+
+    use super::*;
+
+    static NODES: [String; 5] = [const { String::new() }; 5];
+
+    fn criteria(workload: Kind, conditions: &Conditions) -> Criteria<'_> {
+        Criteria { workload, nemesis: Nemesis::Combined, nodes: &NODES, conditions, zero_ms: 0 }
+    }
+
+    fn lasting(seconds: u64, f: &str) -> Vec<Op> {
+        read_str(&format!("{{:process 0 :type :invoke :f :{f} :value nil :time {seconds}000000000}}")).unwrap()
+    }
+
+    fn during_a_kill(f: &str) -> Vec<Op> {
+        let kill = "{:process :nemesis :type :info :f :kill :value nil :time 1}";
+        read_str(&format!("{kill}\n{{:process 0 :type :invoke :f :{f} :value nil :time 2}}")).unwrap()
+    }
+
+    #[test]
+    fn a_run_without_load_during_its_faults_cannot_pass() {
+        let steps = Some(Steps { planned: 2, executed: 2, ineffective: 0 });
+        let conditions = Conditions { rules: RULES, steps, ..Conditions::default() };
+        for (f, problems) in [("acquire", 0), ("read-view", 1)] {
+            let mut diagnostics = Diagnostics::default();
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill(f), &mut diagnostics);
+            assert_eq!(diagnostics.harness.len(), problems, "{diagnostics:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_that_was_cut_short_or_never_overlapped_cannot_pass() {
+        let problems = |rules, executed, must_overlap| {
+            let steps = Some(Steps { planned: 220, executed, ineffective: 0 });
+            let conditions = Conditions { rules, steps, must_overlap, ..Conditions::default() };
+            let mut diagnostics = Diagnostics::default();
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut diagnostics);
+            assert!(diagnostics.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
+            diagnostics.harness
+        };
+        assert_eq!(problems(RULES, 220, false), [""; 0]);
+        assert_eq!(problems(RULES, 219, false), ["the run stopped early after 219 of 220 steps"]);
+        assert_eq!(problems(RULES, 220, true), ["no two node faults overlapped"]);
+        assert_eq!(problems(1, 219, false), [""; 0], "an earlier release keeps its verdict");
+        assert_eq!(problems(1, 104, false).len(), 1, "unless most of its faults are missing");
+    }
+
+    #[test]
+    fn gossip_is_required_in_every_run_that_lasts_long_enough() {
+        let conditions = Conditions { rules: RULES, ..Conditions::default() };
+        for &workload in Kind::ALL {
+            let options = criteria(workload, &conditions).options(&lasting(6, "acquire"));
+            assert!(options.required.contains(&Invariant::G1) && options.required.contains(&Invariant::G2));
+            assert_eq!(options.gossip_bound_ns, Some(5_000_000_000));
+        }
+        assert_eq!(criteria(Kind::FullLifecycle, &conditions).options(&lasting(4, "acquire")).gossip_bound_ns, None);
+    }
+
+    #[test]
+    fn only_the_current_rules_forbid_false_dead_verdicts_and_outages() {
+        for rules in 0..=RULES {
+            let conditions = Conditions { rules, ..Conditions::default() };
+            let options = criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, "read-view"));
+            assert_eq!(options.forbid_false_deaths, rules >= 3);
+            assert_eq!(options.availability_of.is_some(), rules >= 3);
+        }
+    }
+
+    #[test]
+    fn an_earlier_release_is_not_required_to_have_read_views_but_its_views_are_checked() {
+        let conditions = Conditions::default();
+        let options = |f| criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, f));
+        assert!(!options("acquire").required.contains(&Invariant::G1) && options("acquire").gossip_bound_ns.is_none());
+        assert_eq!(options("read-view").gossip_bound_ns, Some(4_000_000_000));
+    }
+}
