@@ -1,5 +1,7 @@
 //! The flags and environment variables. They are validated before anything is written.
 
+pub mod tuning;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -14,10 +16,10 @@ use gossip_core::coordination::limits::Quotas;
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 
-use crate::address::listen_address;
-pub use crate::address::{check_address, check_node_name, same_address};
 use crate::auth::{Auth, AuthArgs};
-use crate::tuning::Tuning;
+use crate::config::tuning::Tuning;
+use crate::network::address::listen_address;
+pub use crate::network::address::{check_address, check_node_name, same_address};
 
 const EXAMPLES: &str = "Examples:
   # A single node with a temporary data folder, for experiments
@@ -408,7 +410,7 @@ impl NodeArgs {
         let auth = self.auth.build(&id, planted)?;
         let defaults = Config::default();
         let tuning = self.tuning.unwrap_or_default();
-        let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::memory_limit::detect);
+        let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::system::memory_limit::detect);
         // On a small node, the log and the requests must leave most of the memory to the state.
         let largest_mib = memory_bytes.map_or(u64::MAX, |bytes| (bytes >> 24).max(16));
         let snapshot_bytes = self.snapshot_mib.min(largest_mib) << 20;
@@ -448,7 +450,7 @@ impl NodeArgs {
             memory_bytes,
             in_flight_bytes,
             clock_control: self.clock_control,
-            threads: self.threads.map_or_else(crate::runtime::default_threads, usize::from),
+            threads: self.threads.map_or_else(crate::system::runtime::default_threads, usize::from),
             tuning,
             detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),
             planted,

@@ -11,8 +11,8 @@ use gossip_core::mutants::Planted;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-use crate::clock::Clock;
 use crate::driver::{Handle, StatusPage};
+use crate::system::clock::Clock;
 use crate::transport::{Local, Outbound, Packets};
 
 /// How often this node publishes its status.

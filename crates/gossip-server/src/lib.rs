@@ -1,40 +1,34 @@
 //! The server: `gossip-core` with networking, storage and timers.
+//!
+//! Operators filter logs by target. A module whose path differs from its released target defines `LOG_TARGET`.
 
-mod accept;
-pub mod address;
 pub mod auth;
 pub mod backup;
-pub mod clock;
+mod bootstrap;
+mod cluster;
+mod commands;
 pub mod config;
-pub mod dev;
-mod discover;
 pub mod driver;
-mod exit;
-pub mod export;
-pub mod fence_offset;
-pub mod founding;
-pub mod gauges;
 pub mod gossip;
-pub mod join;
-pub mod levels;
-mod load;
 mod log_throttle;
-mod memory_limit;
-pub mod moves;
+mod network;
 pub mod node;
-mod port;
-pub mod restore;
-mod runtime;
 pub mod server;
-mod signals;
 mod status;
 pub mod store;
+mod system;
+mod tasks;
 pub mod telemetry;
-mod ticks;
 pub mod transport;
-pub mod tuning;
 
+pub use bootstrap::{join, restore};
+pub use cluster::{fence_offset, founding, levels};
+pub use commands::{dev, export};
+pub use config::tuning;
 pub use gossip_common::{logs, memory};
+pub use network::address;
+pub use system::clock;
+pub use tasks::{gauges, moves};
 
 /// The name, version, commit and maximum cluster level of this binary, as `--version` prints them.
 pub fn build() -> String {

@@ -25,30 +25,30 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
-use crate::accept;
-use crate::clock::Clock;
+use crate::bootstrap::discover;
+use crate::bootstrap::join;
+use crate::bootstrap::load::{Loaded, load};
+use crate::cluster::founding;
+use crate::cluster::levels;
 use crate::config::Settings;
-use crate::discover;
 use crate::driver::{Driver, DriverConfig, Handle, PeerRejection, Stopped};
-pub use crate::exit::Exit;
-use crate::founding;
-use crate::gauges;
 use crate::gossip::Gossip;
-use crate::join;
-use crate::levels;
-use crate::load::{Loaded, load};
 use crate::memory::{MemoryBudget, SMALL};
-use crate::moves;
-use crate::port::Port;
+use crate::network::accept;
+use crate::network::port::Port;
 use crate::server::{
     AuthMiddleware, Cluster, Forwarder, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, Pools, Quotas, RequestMemory, Runs,
     ServiceState, Shards, Startup, finished,
 };
-use crate::signals::Signals;
 use crate::status;
 use crate::store::{IdentityFile, watch_size};
+use crate::system::clock::Clock;
+pub use crate::system::exit::Exit;
+use crate::system::signals::Signals;
+use crate::tasks::gauges;
+use crate::tasks::moves;
+use crate::tasks::ticks;
 use crate::telemetry;
-use crate::ticks;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
 /// How long a shutdown waits for the leadership transfer and the last responses.
@@ -68,7 +68,7 @@ struct Shutdown {
 
 /// Runs a node until it stops. `started` receives the listening address.
 pub fn run_to_end(settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Result<(), Exit> {
-    let runtime = crate::runtime::build(settings.threads)
+    let runtime = crate::system::runtime::build(settings.threads)
         .map_err(|e| Exit::Fatal(format!("cannot start the async runtime: {e}")))?;
     let outcome = runtime.block_on(run(settings, started));
     // The store is closed. Only DNS lookups can still be running, and they may be slow.
@@ -85,7 +85,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let files = raise_file_limit();
     settings.auth.start().map_err(|e| Exit::Fatal(format!("cannot start a thread: {e}")))?;
     settings.auth.warn_if_open(settings.listen);
-    if let Some(warning) = crate::restore::ownership_warning(&settings.data) {
+    if let Some(warning) = crate::bootstrap::restore::ownership_warning(&settings.data) {
         tracing::warn!("{warning}");
     }
     let status_page = status::start(&settings, metrics.clone(), files)?;

@@ -55,8 +55,8 @@ use tonic::codegen::http;
 use tonic::{Request, Response, Status};
 
 use crate::auth::{AuthContext, audit};
+use crate::cluster::fence_offset::FenceOffset;
 use crate::driver::{Failure, Handle, Lane, ReadAnswer};
-use crate::fence_offset::FenceOffset;
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
 

@@ -28,7 +28,7 @@ use collector::Collector;
 use routes::Site;
 
 use crate::config::{HttpListen, Settings};
-use crate::exit::Exit;
+use crate::system::exit::Exit;
 
 /// Connects the listener to the node, once the node has loaded its state.
 #[derive(Debug, Default)]

@@ -34,8 +34,8 @@ use gossip_tls::Dialer;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::auth::Auth;
+use crate::cluster::fence_offset::FenceOffset;
 use crate::driver::Handle;
-use crate::fence_offset::FenceOffset;
 
 /// The size limit for a peer's message. It leaves room for one entry beyond Raft's own limit.
 pub const MAX_MESSAGE: usize = 16 << 20;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::founding::Founding;
+use crate::cluster::founding::Founding;
 
 fn settings(line: &str) -> Result<Settings, String> {
     let cli = Cli::try_parse_from(line.split_whitespace()).map_err(|e| e.to_string())?;

@@ -23,9 +23,9 @@ use super::handle::{Failure, Handle, Published, ReadAnswer, Reply, StatusPage};
 use super::watchers::Watchers;
 use super::{ServiceGroup, ServiceInput, ServiceOutput};
 use crate::backup::Draft;
-use crate::clock::Clock;
 use crate::store::thread::{Report, Writer};
 use crate::store::{self, Snapshots, StoreError};
+use crate::system::clock::Clock;
 
 #[derive(Debug)]
 pub(super) enum Event {

@@ -23,9 +23,9 @@ use super::{
     Freshness, ServiceState, convert, error, hinted, read_response, response_memory, split_request, surprised_view,
 };
 use crate::auth::{AuthContext, audit};
+use crate::cluster::levels;
 use crate::config::{check_address, check_node_name, same_address};
 use crate::driver::{Failure, StatusPage};
-use crate::levels;
 use crate::transport::Local;
 
 /// The tenant for internal reads that are not tenant-specific.

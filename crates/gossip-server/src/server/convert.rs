@@ -9,8 +9,8 @@ use gossip_core::coordination::{
 };
 use gossip_proto::v1;
 
+use crate::cluster::fence_offset::FenceOffset;
 use crate::driver::ReadAnswer;
-use crate::fence_offset::FenceOffset;
 
 pub(super) fn consistency(number: i32) -> Result<Consistency, Invalid> {
     match v1::Consistency::try_from(number) {

@@ -27,9 +27,9 @@ use tower::{Service, ServiceExt};
 
 use super::error::{refused, rejected};
 use super::request_memory::{self, PREFIX, lane_of};
-use crate::accept::ConnectionInfo;
 use crate::auth::{AuthContext, authenticate, rule};
 use crate::driver::{Handle, Lane, RETRY_AFTER, Shares};
+use crate::network::accept::ConnectionInfo;
 use crate::transport::{Addresses, connect};
 
 const FORWARD: &str = "gossip-forward";

@@ -22,9 +22,9 @@ use tonic_prost::ProstCodec;
 use tower::{Service, service_fn};
 
 use super::AuthMiddleware;
-use crate::accept::ConnectionInfo;
 use crate::auth::authenticate;
 use crate::memory::SMALL;
+use crate::network::accept::ConnectionInfo;
 use crate::store::Identity;
 
 /// For this long after startup, requests wait for loading to finish.

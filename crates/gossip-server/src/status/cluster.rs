@@ -10,8 +10,8 @@ use gossip_core::gossip::membership::Status as Health;
 use tokio::sync::watch;
 
 use crate::auth::Auth;
+use crate::cluster::fence_offset::FenceOffset;
 use crate::driver::{Handle, StatusPage};
-use crate::fence_offset::FenceOffset;
 use crate::gossip::GossipView;
 
 /// The parts of a running node that the status page reads.

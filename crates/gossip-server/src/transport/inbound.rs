@@ -18,12 +18,12 @@ use super::alive::{OpenStreams, Restart};
 use super::liveness::{self, Reports};
 use super::presence::{Entry, Presence, Processes, write_token};
 use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, is_removed, node_id_at, was_removed};
-use crate::accept::ConnectionInfo;
 use crate::auth::AuthContext;
+use crate::cluster::founding::is_restored;
+use crate::cluster::levels;
 use crate::driver::Handle;
-use crate::founding::is_restored;
-use crate::levels;
 use crate::log_throttle::LogThrottle;
+use crate::network::accept::ConnectionInfo;
 use crate::store::{IdentityFile, PeerRejection};
 
 /// How often an advertised address is tried until it works, and how often the same failure is logged.

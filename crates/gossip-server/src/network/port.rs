@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::exit::Exit;
+use crate::system::exit::Exit;
 
 /// After a fail-over, all workers connect at once. A connection beyond the backlog is retried only after a second. The kernel
 /// caps this at `net.core.somaxconn`.

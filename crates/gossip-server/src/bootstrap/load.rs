@@ -6,12 +6,14 @@ use std::sync::Arc;
 use gossip_core::consensus::{Group, Recovered};
 use gossip_core::coordination::State;
 
-use crate::clock::Clock;
+use crate::bootstrap::join::Bootstrap;
 use crate::config::Settings;
 use crate::driver::{ServiceGroup, discard};
-use crate::exit::Exit;
-use crate::join::Bootstrap;
 use crate::store::{Disk, IdentityFile, Opened};
+use crate::system::clock::Clock;
+use crate::system::exit::Exit;
+
+const LOG_TARGET: &str = "gossip_worker::load";
 
 /// An open data folder, and the state in it.
 pub(crate) struct Loaded {
@@ -30,6 +32,7 @@ pub(crate) async fn load(settings: &Settings, bootstrap: &Bootstrap, listen: Soc
         let Opened { disk, identity_file, recovered } = open(&settings, &bootstrap)?;
         let identity = identity_file.identity();
         tracing::info!(
+            target: LOG_TARGET,
             node = %identity.node, id = identity.id, cluster = %identity.cluster, %listen,
             log_entries = recovered.entries.len(), "starting"
         );
@@ -49,7 +52,7 @@ fn open(settings: &Settings, bootstrap: &Bootstrap) -> Result<Opened, Exit> {
     let dir = gossip_storage::DataDir { sizes: settings.tuning.sizes, ..(&settings.data).into() };
     let mut opened = Disk::open(dir, bootstrap.identity.clone(), settings.planted)?;
     if let Some(snapshot) = opened.recovered.snapshot.as_ref().filter(|snapshot| snapshot.index > 1) {
-        tracing::info!(index = snapshot.index, bytes = snapshot.data.len(), "loading a snapshot");
+        tracing::info!(target: LOG_TARGET, index = snapshot.index, bytes = snapshot.data.len(), "loading a snapshot");
     }
     if bootstrap.identity.restored {
         if opened.recovered.snapshot.is_none() {

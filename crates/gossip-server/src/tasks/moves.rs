@@ -8,6 +8,8 @@ use crate::config::Settings;
 use crate::driver::Handle;
 use crate::transport::{Addresses, Local, node_id_at};
 
+const LOG_TARGET: &str = "gossip_worker::moves";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// After this long without a leader, a node suspects that addresses have changed.
@@ -67,10 +69,23 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
             let change = Change::MoveNode { node: member.id, address: address.to_string() };
             match core.change(change).await {
                 Ok(_) => {
-                    tracing::info!(node = member.name, %address, before = member.address, "recorded a node's new address")
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        node = member.name,
+                        %address,
+                        before = member.address,
+                        "recorded a node's new address"
+                    )
                 }
                 // Another change is in progress, or leadership was lost.
-                Err(failure) => tracing::debug!(node = member.name, %failure, "cannot record a node's new address yet"),
+                Err(failure) => {
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        node = member.name,
+                        %failure,
+                        "cannot record a node's new address yet"
+                    )
+                }
             }
         }
     }
@@ -82,7 +97,9 @@ async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
         match node_id_at(seed, local).await {
             Ok(node) if node != local.id => addresses.hint(node, seed),
             Ok(_) => {}
-            Err(problem) => tracing::debug!(%seed, %problem, "--join: no node of this cluster at this address"),
+            Err(problem) => {
+                tracing::debug!(target: LOG_TARGET, %seed, %problem, "--join: no node of this cluster at this address")
+            }
         }
     }
 }
@@ -91,10 +108,20 @@ async fn check_own(own: &str, local: &Local, addresses: &Addresses) {
     match node_id_at(own, local).await {
         Ok(node) if node == local.id => addresses.found(node, own),
         Ok(node) => {
-            tracing::warn!(address = own, there = node, "--advertise: another node already uses this address")
+            tracing::warn!(
+                target: LOG_TARGET,
+                address = own,
+                there = node,
+                "--advertise: another node already uses this address"
+            )
         }
         Err(problem) => {
-            tracing::warn!(address = own, %problem, "--advertise: this node is unreachable at its advertised address")
+            tracing::warn!(
+                target: LOG_TARGET,
+                address = own,
+                %problem,
+                "--advertise: this node is unreachable at its advertised address"
+            )
         }
     }
 }

@@ -14,9 +14,9 @@ use gossip_core::record::Loss;
 use gossip_storage::{Salvaged, salvage_with};
 
 use crate::backup::{Draft, UNKNOWN_CLUSTER, UNKNOWN_TERM, summary};
-use crate::exit::Exit;
-use crate::founding::Founding;
-use crate::restore::ownership_warning;
+use crate::bootstrap::restore::ownership_warning;
+use crate::cluster::founding::Founding;
+use crate::system::exit::Exit;
 
 /// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
 /// lost. Lost entries are an error only if `is_strict`.

@@ -23,6 +23,8 @@ use tonic::transport::server::Connected;
 
 use crate::auth::{Accepted, Auth, Caller, HANDSHAKE, PREFACE};
 
+const LOG_TARGET: &str = "gossip_worker::accept";
+
 /// The timeout for the preface. Pings detect a connection that goes silent later.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -228,14 +230,18 @@ pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mp
                         start_probation(&mut on_probation, &slot).await;
                         if last_warning.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                             last_warning = Some(Instant::now());
-                            tracing::warn!(open = callers, "too many connections: accepting only other nodes");
+                            tracing::warn!(
+                                target: LOG_TARGET,
+                                open = callers,
+                                "too many connections: accepting only other nodes"
+                            );
                         }
                     }
                     tokio::spawn(prepare((connection, from), slot, auth.clone(), connections.clone()));
                 }
                 // Most likely there is no free file descriptor. Wait for other connections to close.
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
+                    tracing::warn!(target: LOG_TARGET, %error, "cannot accept a connection");
                     sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -283,7 +289,9 @@ async fn prepare(
                 Connection { stream, first: buffered, info, leaves, invalidated, is_closed: false, _counted: counted };
             let _ = connections.send(Ok(connection)).await;
         }
-        Err(problem) => tracing::debug!(%from, %problem, "closed a connection that sent no HTTP/2 preface"),
+        Err(problem) => {
+            tracing::debug!(target: LOG_TARGET, %from, %problem, "closed a connection that sent no HTTP/2 preface")
+        }
     }
 }
 

@@ -10,9 +10,9 @@ use gossip_core::mutants::Planted;
 use gossip_storage::{Disk, Identity, check_room, clear, look};
 
 use crate::backup::{Backup, UNKNOWN_CLUSTER, newest, summary};
+use crate::cluster::founding::Founding;
 use crate::config::{Restore, check_node_name, founders};
-use crate::exit::Exit;
-use crate::founding::Founding;
+use crate::system::exit::Exit;
 
 /// An earlier time means that the system clock was never set: 2025-01-01, in microseconds since 1970.
 const EARLIEST_TIME: u64 = 1_735_689_600_000_000;

@@ -15,13 +15,15 @@ use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use tonic::transport::Endpoint;
 
+use crate::cluster::fence_offset::{self, FenceOffset};
+use crate::cluster::founding::Founding;
 use crate::config::Settings;
-use crate::exit::Exit;
-use crate::fence_offset::{self, FenceOffset};
-use crate::founding::Founding;
 use crate::log_throttle::LogThrottle;
 use crate::store::{Identity, IdentityFile, clear, look};
+use crate::system::exit::Exit;
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
+
+const LOG_TARGET: &str = "gossip_worker::join";
 
 /// The retry interval for `--join`.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
@@ -71,7 +73,11 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
             match check_for_data_loss(settings, &identity, &others).await {
                 Err(problem) if joins => {
                     let id = &settings.id;
-                    tracing::warn!(%problem, "this founder has no data: it joins once it is replaced (gossipctl replace {id})");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        %problem,
+                        "this founder has no data: it joins once it is replaced (gossipctl replace {id})"
+                    );
                     if !is_new {
                         clear(&settings.data)?;
                     }
@@ -238,10 +244,17 @@ pub async fn contact_founders(
                 Err(refused @ Refused::By(_)) => {
                     let problem = refused.to_string();
                     if throttle.is_new(&member.name, &problem) {
-                        tracing::warn!(peer = member.name, %problem, "a founder rejected this node");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            peer = member.name,
+                            %problem,
+                            "a founder rejected this node"
+                        );
                     }
                 }
-                Err(refused) => tracing::debug!(peer = member.name, %refused, "cannot reach a founder yet"),
+                Err(refused) => {
+                    tracing::debug!(target: LOG_TARGET, peer = member.name, %refused, "cannot reach a founder yet")
+                }
             }
             unreached.push(member);
         }
@@ -251,6 +264,7 @@ pub async fn contact_founders(
                 waiting = Instant::now();
                 let names: Vec<&str> = remaining.iter().map(|member| &member.name[..]).collect();
                 tracing::warn!(
+                    target: LOG_TARGET,
                     waiting_for = names.join(", "),
                     "waiting for the other founders: bootstrap requires all of them"
                 );
@@ -261,7 +275,7 @@ pub async fn contact_founders(
     }
     local.fence_offset.set(offset);
     identity_file.set_met(offset)?;
-    tracing::info!(node = %identity.node, "connected to all founders");
+    tracing::info!(target: LOG_TARGET, node = %identity.node, "connected to all founders");
     Ok(())
 }
 
@@ -284,7 +298,7 @@ async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member
                 Err((problem, true)) => return Err(Exit::Config(problem)),
                 Err((problem, false)) => {
                     if throttle.is_new(seed, &problem) {
-                        tracing::warn!(seed, %problem, "--join: waiting to be admitted");
+                        tracing::warn!(target: LOG_TARGET, seed, %problem, "--join: waiting to be admitted");
                     }
                 }
             }

@@ -9,6 +9,8 @@ use gossip_core::level::Level;
 use crate::driver::Handle;
 use crate::gossip::GossipView;
 
+const LOG_TARGET: &str = "gossip_worker::ticks";
+
 /// The gossip entry with a node's memory limit, in bytes.
 pub(crate) const MEMORY: &str = "memory";
 
@@ -35,7 +37,7 @@ pub(crate) async fn propose(core: Handle, gossip: GossipView) {
             && let Err(failure) =
                 core.submit(for_cluster(Op::Tick { default_quota: quota.unwrap_or(0) }), Duration::ZERO).await
         {
-            tracing::debug!(%failure, "cannot propose a tick");
+            tracing::debug!(target: LOG_TARGET, %failure, "cannot propose a tick");
         }
     }
 }

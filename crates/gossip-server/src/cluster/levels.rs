@@ -9,6 +9,8 @@ use tonic::Status;
 use crate::driver::Handle;
 use crate::store::IdentityFile;
 
+const LOG_TARGET: &str = "gossip_worker::levels";
+
 /// Rejects a node whose build does not support the cluster's level.
 ///
 /// # Errors
@@ -29,6 +31,7 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
 pub fn warn_if_hold_is_too_low(hold: Level, level: Level) {
     if hold < level {
         tracing::warn!(
+            target: LOG_TARGET,
             "--hold-level {hold} has no effect: the cluster is already at level {level}, and cannot be downgraded"
         );
     }
@@ -42,7 +45,7 @@ pub async fn mark(core: Handle, identity: Arc<IdentityFile>) {
         let identity = Arc::clone(&identity);
         let written = tokio::task::spawn_blocking(move || identity.set_level(now)).await;
         if let Ok(Err(error)) = written {
-            tracing::warn!(%error, "cannot record the cluster's level in the data folder");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot record the cluster's level in the data folder");
         }
         if level.changed().await.is_err() {
             return;

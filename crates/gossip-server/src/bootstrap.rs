@@ -1,0 +1,6 @@
+//! How a node gets its identity and its state before it serves.
+
+pub(crate) mod discover;
+pub mod join;
+pub(crate) mod load;
+pub mod restore;

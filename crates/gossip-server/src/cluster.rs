@@ -1,0 +1,5 @@
+//! What all nodes of a cluster agree on: the initial state, the fence offset and the level.
+
+pub mod fence_offset;
+pub mod founding;
+pub mod levels;

@@ -1,0 +1,5 @@
+//! Addresses, the listening port and incoming connections, for both clients and peers.
+
+pub(crate) mod accept;
+pub mod address;
+pub(crate) mod port;

@@ -1,0 +1,5 @@
+//! Background tasks that run beside consensus.
+
+pub mod gauges;
+pub mod moves;
+pub(crate) mod ticks;
