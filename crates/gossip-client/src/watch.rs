@@ -12,8 +12,8 @@ use tonic::Streaming;
 use crate::client::{Client, Served};
 use crate::connection::Connection;
 use crate::convert;
+use crate::endpoints::Direction;
 use crate::error::{DEADLINE, Error, TRANSPORT};
-use crate::pool::Direction;
 use crate::runs::service;
 use crate::types::{Read, RunInfo, RunStatus};
 
