@@ -3,16 +3,13 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
+pub(super) use gossip_programs::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use super::Node;
-
-/// Longer than any step takes on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node and a working directory for one test. The run is always named `r`.
 pub(super) struct Fixture {
@@ -51,9 +48,9 @@ impl Fixture {
     fn program<'a>(&self, program: impl AsRef<OsStr>, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         let gossipctl = gossip_programs::path("gossipctl");
         let path = format!("{}:{}", gossipctl.parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new(program);
+        let mut command = gossip_programs::isolated(program);
         command.args(arguments).current_dir(self.folder.path());
-        command.env("GOSSIP_ENDPOINTS", &self.node.address).env("PATH", path).env_remove("GOSSIP_WORKER");
+        command.env("GOSSIP_ENDPOINTS", &self.node.process.address).env("PATH", path);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
@@ -83,14 +80,6 @@ impl Fixture {
 
     pub(super) fn shard(&self, name: &str) -> serde_json::Value {
         self.node.json(&format!("shard get r {name}"))
-    }
-}
-
-pub(super) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "{what}: not within {TIMEOUT:?}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

@@ -87,7 +87,7 @@ async fn a_worker_that_holds_its_leases_only_briefly_counts_as_active() {
     let script = "mkdir once || { echo $1 >> failed; exit 1; }";
     let breaking = fixture.worker("-j 4 --tries 1", script).spawn().unwrap();
     until("all other items have failed", || fixture.file("failed").lines().count() == 11);
-    let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
+    let client = Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap();
     while let Some(guard) = LeaseGuard::next(&client, "r", "quick", LeaseOptions::default()).await.unwrap() {
         let key = guard.grant().cursor.as_ref().map_or(&guard.range().start, |cursor| &cursor.key).clone();
         let token = ShardState { completed: true, ..ShardState::default() }.encode();

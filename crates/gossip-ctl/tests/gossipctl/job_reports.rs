@@ -7,7 +7,7 @@ use serde_json::json;
 use super::fixture::{Fixture, expect_exit, until};
 
 fn client(fixture: &Fixture) -> Client {
-    Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap()
+    Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap()
 }
 
 async fn claim(client: &Client) -> LeaseGuard {

@@ -37,7 +37,7 @@ async fn an_interrupted_creation_is_finished_by_repeating_it() {
     fixture.write("list", &lines);
     expect_exit(0, fixture.command("run create whole --lines list").output());
     // Copy the job's first shard into two open runs, as if `run create` had been killed at that point.
-    let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
+    let client = Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap();
     let job = client.get_run("whole", Default::default()).await.unwrap().value;
     assert!(job.roots > 1);
     let first = client.get_shard("whole", "s0000", Default::default()).await.unwrap().value;
@@ -83,7 +83,7 @@ fn idle_workers_take_over_part_of_a_busy_shard() {
 #[tokio::test]
 async fn rust_workers_share_a_busy_shard_too() {
     let fixture = Fixture::with_shards("a:..");
-    let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
+    let client = Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap();
     let keys = ["a", "b", "c", "d", "e", "f"];
     let seen = &Mutex::new(Vec::new());
     let barrier = &Barrier::new(2);

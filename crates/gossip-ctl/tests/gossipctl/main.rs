@@ -13,12 +13,11 @@ mod pools;
 mod quotas;
 mod work;
 
-use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 /// The output and exit code of one invocation.
 #[derive(Debug)]
@@ -40,10 +39,7 @@ impl Ended {
 }
 
 fn gossipctl(endpoints: &str, line: &str) -> Ended {
-    let mut command = Command::new(gossip_programs::path("gossipctl"));
-    for name in ["GOSSIP_TENANT", "GOSSIP_TIMEOUT", "GOSSIP_WORKER"] {
-        command.env_remove(name);
-    }
+    let mut command = gossip_programs::command("gossipctl");
     let output = command.env("GOSSIP_ENDPOINTS", endpoints).args(line.split_whitespace()).output().unwrap();
     Ended {
         code: output.status.code().expect("ended by a signal"),
@@ -54,42 +50,27 @@ fn gossipctl(endpoints: &str, line: &str) -> Ended {
 
 /// A node in a temporary folder, which is stopped when the test ends.
 struct Node {
-    process: Child,
-    address: String,
+    process: gossip_programs::Node,
+    _folder: TempDir,
 }
 
 impl Node {
     fn start() -> Node {
-        let mut process = Command::new(gossip_programs::path("gossip-worker"))
-            .args(["dev", "--listen", "127.0.0.1:0"])
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let out = BufReader::new(process.stdout.take().unwrap());
-        let lines = out.lines().map(|line| line.unwrap());
-        let address = lines.filter_map(|line| Some(line.split_once("GOSSIP_ENDPOINTS=")?.1.to_string())).next();
-        let node = Node { process, address: address.expect("the node says where it serves") };
+        let node = Node::with_flags(&[]);
         // A new cluster starts at level 0.
         fixture::until("the level has risen", || node.json("status")["nodes"][0]["level"] != json!(0));
         node
     }
 
-    /// A node that keeps its cluster at an older level.
-    fn at_level(level: u32, data: &Path) -> Node {
-        let address = gossip_programs::free_address().to_string();
-        let process = Command::new(gossip_programs::path("gossip-worker"))
-            .args(["--id", "n1", "--listen", &address, "--peers", &format!("n1={address}"), "--log", "warn"])
-            .args(["--hold-level", &level.to_string(), "--data"])
-            .arg(data)
-            .spawn()
-            .unwrap();
-        let node = Node { process, address };
+    fn with_flags(flags: &[&str]) -> Node {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node { process: gossip_programs::Node::alone(folder.path(), flags), _folder: folder };
         fixture::until("it serves", || node.ctl("run list").code == 0);
         node
     }
 
     fn ctl(&self, line: &str) -> Ended {
-        gossipctl(&self.address, line)
+        gossipctl(&self.process.address, line)
     }
 
     /// Runs a command that must succeed, and parses its output as JSON.
@@ -97,15 +78,6 @@ impl Node {
         let ended = self.ctl(&format!("--json {line}"));
         assert_eq!(ended.code, 0, "{line}: {ended:?}");
         ended.json()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Send SIGTERM, so that the node deletes its folder.
-        let id = nix::unistd::Pid::from_raw(self.process.id().cast_signed());
-        let _ = nix::sys::signal::kill(id, nix::sys::signal::Signal::SIGTERM);
-        let _ = self.process.wait();
     }
 }
 
@@ -147,7 +119,7 @@ fn help_and_version_succeed() {
 
 #[test]
 fn an_unreachable_node_exits_with_3_and_a_timeout_is_indefinite() {
-    let closed = gossip_programs::free_address().to_string();
+    let closed = gossip_programs::free_address();
     for line in ["run list", "status", "run create r"] {
         let ended = gossipctl(&closed, &format!("--timeout 300ms {line}"));
         assert_eq!(ended.code, 3, "{line}: {ended:?}");
@@ -240,14 +212,14 @@ fn cluster_status_is_printed_as_a_table() {
     node.json("run list");
     let status = node.ctl("status");
     let lines: Vec<&str> = status.out.lines().collect();
-    assert!(lines[0].starts_with("ENDPOINT") && lines[1].starts_with(&node.address), "{status:?}");
+    assert!(lines[0].starts_with("ENDPOINT") && lines[1].starts_with(&node.process.address), "{status:?}");
     assert!(lines[1].contains("leader"), "{status:?}");
     let members = node.json("members");
     let view = &members["views"][0];
-    assert_eq!((&view["node"], &view["members"][0]["node"]), (&json!("dev"), &json!("dev")));
+    assert_eq!((&view["node"], &view["members"][0]["node"]), (&json!("n1"), &json!("n1")));
     assert_eq!(view["members"][0]["voter"], json!(true));
     assert_eq!(node.ctl("remove dev").code, 1, "the last voter stays");
-    let both = format!("--endpoints {},127.0.0.1:1 --json status", node.address);
+    let both = format!("--endpoints {},127.0.0.1:1 --json status", node.process.address);
     let both = node.ctl(&both);
     assert_eq!((both.code, &both.json()["nodes"][1]["error"]["reason"]), (3, &json!("UNREACHABLE")));
 }
@@ -260,10 +232,10 @@ fn check_reports_its_verdict_and_deletes_its_run() {
     assert!(figures["writes"].as_u64().unwrap() > 16, "{figures}");
     let slow = node.ctl("check --for 200ms --election-timeout-ms 0");
     assert_eq!((slow.code, slow.out.contains("too slow")), (4, true), "{slow:?}");
-    let partly = node.ctl(&format!("--endpoints {},127.0.0.1:1 --json check --for 200ms", node.address)).json();
+    let partly = node.ctl(&format!("--endpoints {},127.0.0.1:1 --json check --for 200ms", node.process.address)).json();
     assert_eq!((&figures["not_tested"], &partly["not_tested"]), (&json!([]), &json!(["127.0.0.1:1"])));
-    let mut long = Command::new(gossip_programs::path("gossipctl"));
-    let long = long.args(["--endpoints", &node.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut long = gossip_programs::command("gossipctl");
+    let long = long.args(["--endpoints", &node.process.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
     fixture::until("the load", || {
         let runs = node.json("run list");
         runs["runs"][0]["run"].as_str().is_some_and(|run| node.ctl(&format!("shard get {run} 00")).out.contains("00/"))

@@ -62,8 +62,7 @@ fn an_ended_run_is_deleted_after_its_retention() {
 
 #[test]
 fn an_older_cluster_refuses_and_changes_nothing() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::at_level(2, data.path());
+    let node = Node::with_flags(&["--hold-level", "2"]);
     for (line, code) in [
         ("run create r --retain 1h", 1),
         ("run create r --ids 0..9 --retain 1h", 1),

@@ -73,11 +73,11 @@ fn a_lost_lease_kills_a_command_that_ignores_signals() {
     let lease = Duration::from_secs(5);
     let mut worker = fixture.worker("--lease 5s", STUBBORN).spawn().unwrap();
     let pids = fixture.pids(3);
-    signal(&fixture.node.process, Signal::SIGSTOP);
+    fixture.node.process.pause();
     let paused = Instant::now();
     until("all have ended", || !pids.iter().any(|pid| runs(*pid)));
     let lasted = paused.elapsed();
-    signal(&fixture.node.process, Signal::SIGCONT);
+    fixture.node.process.signal(Signal::SIGCONT);
     assert!(lasted < lease, "{lasted:?} after the node was paused another worker could have had the shard");
     assert!(worker.try_wait().unwrap().is_none(), "gossipctl itself continues");
     worker.kill().unwrap();

@@ -1,7 +1,7 @@
 //! Buckets as sources and for results, with injected faults.
 
-use crate::node::Node;
 use crate::store::{Faults, Store};
+use gossip_programs::Node;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -16,7 +16,7 @@ fn folder() -> tempfile::TempDir {
 }
 
 fn program(folder: &Path, store: &Store, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
+    let mut command = gossip_programs::command("gossip-scan");
     store.configure(&mut command);
     command.current_dir(folder).env("GITLEAKS_CONFIG", "rules.toml").args(args);
     command
@@ -145,10 +145,10 @@ fn many_machines_share_a_bucket() {
         let content = if number % 100 == 0 { format!("tok_{number:016}") } else { "filler ".repeat(300) };
         store.put(&format!("corpus/{}/{number:04}", number % 3), content);
     }
-    let cluster = Node::start(folder.path());
+    let cluster = Node::alone(folder.path(), &[]);
     let on_cluster = |args: &[&str]| {
         let mut command = program(folder.path(), &store, args);
-        command.env("GOSSIP_ENDPOINTS", cluster.1.to_string());
+        command.env("GOSSIP_ENDPOINTS", &cluster.address);
         command
     };
     let start = ["start", "--run", "r", "--results", "s3://sec/audit", "s3://corpus"];

@@ -38,7 +38,7 @@ impl Folder {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
+        let mut command = gossip_programs::command("gossip-scan");
         command.current_dir(self.0.path()).env_remove("GITLEAKS_CONFIG").args(args);
         command
     }

@@ -1,26 +1,25 @@
 //! A distributed scan reports each file once and equals a local scan, even if its workers are killed.
 
-use crate::node::Node;
 use crate::sandbox::{Sandbox, token};
 use gossip_client::{Client, Options};
+use gossip_programs::Node;
 use gossip_scan::cluster::{ScanSpec, read};
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 const RULES: &str = "[[rules]]\nid = \"token\"\nregex = '''tok_[0-9a-z]{16}'''\nkeywords = [\"tok_\"]\n";
 
-fn program(folder: &Path, node: SocketAddr, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
-    command.current_dir(folder).env("GOSSIP_ENDPOINTS", node.to_string()).env("GITLEAKS_CONFIG", "rules.toml");
+fn program(folder: &Path, node: &str, args: &[&str]) -> Command {
+    let mut command = gossip_programs::command("gossip-scan");
+    command.current_dir(folder).env("GOSSIP_ENDPOINTS", node).env("GITLEAKS_CONFIG", "rules.toml");
     command.args(args).stderr(Stdio::null());
     command
 }
 
-fn output(folder: &Path, node: SocketAddr, args: &[&str]) -> Output {
+fn output(folder: &Path, node: &str, args: &[&str]) -> Output {
     program(folder, node, args).output().expect("it runs")
 }
 
@@ -48,8 +47,8 @@ fn killed_workers_lose_and_repeat_nothing() {
     let temporary = tempfile::tempdir().expect("a folder");
     let folder = temporary.path();
     let names = corpus(folder);
-    let cluster = Node::start(folder);
-    let node = cluster.1;
+    let cluster = Node::alone(folder, &[]);
+    let node = cluster.address.as_str();
     let scan = |args: &[&str]| output(folder, node, args);
     assert!(scan(&["start", "--run", "r", "--results", "shared", "src"]).status.success());
 
@@ -91,8 +90,8 @@ fn a_missing_source_is_not_reported_as_clean() {
     fs::write(folder.join("rules.toml"), RULES).expect("a file");
     fs::create_dir(folder.join("src")).expect("a folder");
     fs::write(folder.join("src/a"), "clean").expect("a file");
-    let cluster = Node::start(folder);
-    let node = cluster.1;
+    let cluster = Node::alone(folder, &[]);
+    let node = cluster.address.as_str();
     let scan = |args: &[&str]| output(folder, node, args).status.code();
     assert_eq!(scan(&["start", "--run", "r", "--results", "shared", "src"]), Some(0));
     fs::remove_file(folder.join("src/a")).expect("a file");
@@ -108,8 +107,8 @@ fn the_rules_file_is_omitted_as_in_a_local_scan() {
     let sandbox = Sandbox::new();
     sandbox.write("src/.gitleaks.toml", format!("{RULES}examples = ['{}']\n", token(1)));
     sandbox.write("src/a", token(2));
-    let cluster = Node::start(&sandbox.path(""));
-    let run = |args: &str| sandbox.scan_with_own_rules("src", &format!("{args} --run r --cluster {}", cluster.1));
+    let cluster = Node::alone(&sandbox.path(""), &[]);
+    let run = |args: &str| sandbox.scan_with_own_rules("src", &format!("{args} --run r --cluster {}", cluster.address));
     assert_eq!([run("start --results ../shared .").code, run("work").code], [0, 0]);
     let local = sandbox.scan_with_own_rules("src", "--format jsonl").stdout;
     assert_eq!((local.lines().count(), run("report --format jsonl").stdout), (1, local));
@@ -119,8 +118,8 @@ fn the_rules_file_is_omitted_as_in_a_local_scan() {
 fn a_worker_reads_each_file_once_although_it_splits() {
     let sandbox = Sandbox::new();
     (0..120).for_each(|number| sandbox.write(&format!("src/{number:03}"), "a line of text\n".repeat(2_000)));
-    let cluster = Node::start(&sandbox.path(""));
-    let run = |args: &str| sandbox.scan("", &format!("{args} --run r --cluster {}", cluster.1));
+    let cluster = Node::alone(&sandbox.path(""), &[]);
+    let run = |args: &str| sandbox.scan("", &format!("{args} --run r --cluster {}", cluster.address));
     assert_eq!(run("start --results shared src").code, 0);
     let worked = run("work -j 16 --lease 8 --max-rate 0.7");
     assert!(worked.stderr.contains("This worker read 120 files"), "{worked:?}");
@@ -144,8 +143,8 @@ fn a_distributed_history_scan_pins_refs_and_equals_the_local_scan() {
     let local = sandbox.scan("", "--history --repos repos.txt --format jsonl");
     assert_eq!((local.code, local.stdout.lines().count()), (2, 30), "{local:?}");
 
-    let cluster = Node::start(&sandbox.path(""));
-    let command = |args: &str| format!("{args} --run r --cluster {}", cluster.1);
+    let cluster = Node::alone(&sandbox.path(""), &[]);
+    let command = |args: &str| format!("{args} --run r --cluster {}", cluster.address);
     assert_eq!(sandbox.scan("", &command("start --history --repos repos.txt --results shared")).code, 0);
     sandbox.commit("repositories/9", "late.env", token(999));
     sandbox.git("repositories/8", "reset -q --hard HEAD~1");

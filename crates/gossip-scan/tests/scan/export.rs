@@ -18,7 +18,7 @@ fn sqlite(folder: &Path, input: &[u8]) -> String {
 }
 
 fn export(folder: &Path, args: &[&str]) {
-    let mut scan = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
+    let mut scan = gossip_programs::command("gossip-scan");
     scan.current_dir(folder).args(["--rules", "rules.toml", "src", "--format", "sqlite"]).args(args);
     sqlite(folder, &scan.output().expect("it runs").stdout);
 }

@@ -36,7 +36,7 @@ fn a_deleted_secret_is_found_once_with_its_first_commit() {
     commit("big file.txt", &big);
 
     let scan = |args: &[&str]| {
-        let mut scan = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
+        let mut scan = gossip_programs::command("gossip-scan");
         scan.current_dir(folder)
             .env_remove("GITLEAKS_CONFIG")
             .args(["--rules", "rules.toml", "--format", "jsonl"])

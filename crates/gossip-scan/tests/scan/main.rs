@@ -19,7 +19,6 @@ mod gitleaks;
 mod history;
 mod history_model;
 mod images;
-mod node;
 mod pages;
 mod predictability;
 mod reports;

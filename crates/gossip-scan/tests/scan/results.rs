@@ -8,7 +8,7 @@ use std::time::Duration;
 const RULES: &str = "[[rules]]\nid = \"token\"\nregex = '''tok_[0-9a-z]{16}'''\nkeywords = [\"tok_\"]\n";
 
 fn scan(folder: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
+    let mut command = gossip_programs::command("gossip-scan");
     command.current_dir(folder).env_remove("GITLEAKS_CONFIG").args(["--rules", "rules.toml", "src"]).args(args);
     command
 }

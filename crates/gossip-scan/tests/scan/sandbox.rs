@@ -62,8 +62,8 @@ impl Sandbox {
     }
 
     pub(crate) fn program(&self, program: &str, folder: &str) -> Command {
-        let mut command = Command::new(program);
-        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GIT") || name.starts_with("GOSSIP_")) {
+        let mut command = gossip_programs::isolated(program);
+        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GIT")) {
             command.env_remove(name);
         }
         let people = ["GIT_AUTHOR_NAME", "GIT_COMMITTER_NAME", "GIT_AUTHOR_EMAIL", "GIT_COMMITTER_EMAIL"];

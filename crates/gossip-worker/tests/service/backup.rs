@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -213,7 +213,7 @@ async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_serv
     let address = free_addresses(1).remove(0);
     let peers = format!("n1={address}");
     let start = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-worker"));
+        let mut command = gossip_programs::command("gossip-worker");
         command.args(["restore", "-", "--data", text(&data), "--id", "n1", "--peers", &peers]);
         command.stdin(fs::File::open(&file).unwrap()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
     };

@@ -17,7 +17,7 @@ async fn two_scripts_never_hold_one_shard_while_leaders_are_paused_and_workers_k
     cluster.prepare(1).await;
     let file = |name| fs::read_to_string(cluster.folder.path().join(name)).unwrap_or_default();
     let start = |number: usize| {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_gossipctl"));
+        let mut command = tokio::process::Command::from(gossip_programs::command("gossipctl"));
         command.args(["work", RUN, "--lease", "2s", "--worker", &number.to_string(), "--", "sh", "-c", HOLD]);
         command.env("GOSSIP_ENDPOINTS", cluster.client.endpoints().join(",")).current_dir(cluster.folder.path());
         command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap()

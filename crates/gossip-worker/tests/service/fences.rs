@@ -92,7 +92,9 @@ async fn dev_keeps_its_runs_and_its_offset_in_a_data_folder() {
     let mut offsets = Vec::new();
     for is_first in [true, false] {
         let mut command = program();
-        command.args(["dev", "--listen", "127.0.0.1:0", "--data"]).arg(folder.path().join("data"));
+        command
+            .args(["dev", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data"])
+            .arg(folder.path().join("data"));
         let mut dev = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map_while(Result::ok);
         let address = lines.find_map(|line| Some(line.split_once("GOSSIP_ENDPOINTS=")?.1.to_string())).unwrap();

@@ -1,11 +1,8 @@
 //! The first example of the client's documentation, as a program of its own against a real node.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use gossip_client::{RunStatus, ShardSpec};
 
-use gossip_client::{Client, Options, RunStatus, ShardSpec};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::kit::Cluster;
 
 mod example {
     include!("../../../gossip-client/examples/first_worker.rs");
@@ -19,22 +16,16 @@ mod example {
 
 #[tokio::test]
 async fn the_example_processes_every_shard_and_completes_the_run() {
-    let mut node = Command::new(env!("CARGO_BIN_EXE_gossip-worker"))
-        .args(["dev", "--listen", "127.0.0.1:0"])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
-    let address = lines.filter_map(|line| Some(line.split_once("GOSSIP_ENDPOINTS=")?.1.to_string())).next().unwrap();
-    let client = Client::connect(vec![address.clone()], Options::default()).await.unwrap();
+    let cluster = Cluster::start(1, &[]).await;
+    let client = &cluster.client;
     let shards = vec![ShardSpec::new("a", "", "m"), ShardSpec::new("b", "m", "")];
     client.create_run(client.op_id(), "demo", vec![]).await.unwrap();
     client.register_shards(client.op_id(), "demo", shards, true).await.unwrap();
 
     let program = std::env::current_exe().unwrap();
-    let ended = Command::new(program)
+    let ended = gossip_programs::isolated(program)
         .args(["--exact", "first_worker::example::runs", "--ignored", "--nocapture"])
-        .env("GOSSIP_ENDPOINTS", address)
+        .env("GOSSIP_ENDPOINTS", &cluster.nodes[0].address)
         .output()
         .unwrap();
     let out = String::from_utf8(ended.stdout).unwrap();
@@ -43,6 +34,11 @@ async fn the_example_processes_every_shard_and_completes_the_run() {
     }
     let run = client.get_run("demo", gossip_client::Consistency::Linearizable).await.unwrap().value;
     assert_eq!((run.status, run.counts.done), (RunStatus::Done, 2));
-    kill(Pid::from_raw(node.id().cast_signed()), Signal::SIGTERM).unwrap();
-    node.wait().unwrap();
+}
+
+/// The README runs the example beside `gossip-worker dev`, and gives neither an address.
+#[test]
+fn the_example_defaults_to_the_address_of_a_dev_node() {
+    let source = include_str!("../../../gossip-client/examples/first_worker.rs");
+    assert!(source.contains(gossip_common::DEFAULT_ENDPOINT));
 }

@@ -1,7 +1,6 @@
 //! Gossip between real nodes: health, metadata and leader hints.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use gossip_client::{Client, Consistency, Error, Health, Member, OpId, Options};
@@ -66,7 +65,7 @@ async fn a_survivor_stops_naming_a_dead_leader() {
 /// The output of `gossipctl members` for each endpoint.
 async fn printed(endpoints: String) -> Value {
     let run = move || {
-        let mut ctl = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
+        let mut ctl = gossip_programs::command("gossipctl");
         ctl.args(["--endpoints", &endpoints, "--timeout", "5s", "--json", "members"]).output().unwrap()
     };
     let output = tokio::task::spawn_blocking(run).await.unwrap();

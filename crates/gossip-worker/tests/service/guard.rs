@@ -1,36 +1,15 @@
 //! A lease guard with three real nodes. It keeps its lease when the leader is killed, and reports the loss when all nodes are
 //! killed.
 
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Lost, Options, ShardSpec};
 use nix::sys::signal::Signal;
 use tokio::time::{sleep, timeout};
 
-use crate::kit::{Cluster, TEST_TIMEOUT};
+use crate::kit::{Cluster, Node, TEST_TIMEOUT};
 
 const LEASE: Duration = Duration::from_secs(5);
-
-/// A node that is killed when the test ends.
-struct Node {
-    address: String,
-    process: Child,
-}
-
-impl Node {
-    fn kill(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
 
 /// Starts three nodes. With `published`, their peer addresses are unreachable for clients, as behind Docker's published
 /// ports.
@@ -43,22 +22,13 @@ fn start(folder: &std::path::Path, published: bool) -> Vec<Node> {
         _ => named((at, address)),
     };
     let peers: Vec<_> = addresses.iter().enumerate().map(inside).collect();
-    let start = |(at, address): (usize, String)| {
-        let data = folder.join(at.to_string());
-        let process = Command::new(env!("CARGO_BIN_EXE_gossip-worker"))
-            .args(["--id", &format!("n{at}"), "--listen", &address, "--peers", &peers.join(","), "--data"])
-            .arg(data)
-            .args(if published {
-                vec!["--unsafe-testing".to_string(), "--peer-via".into(), via.join(",")]
-            } else {
-                vec![]
-            })
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Node { address, process }
-    };
+    let peers = peers.join(",");
+    let via = via.join(",");
+    let mut flags = vec!["--peers", &peers];
+    if published {
+        flags.extend(["--unsafe-testing", "--peer-via", &via]);
+    }
+    let start = |(at, address): (usize, String)| Node::new(folder, &format!("n{at}"), &address, &flags);
     addresses.into_iter().enumerate().map(start).collect()
 }
 
@@ -94,7 +64,7 @@ async fn outlives_its_leader(published: bool) {
         sleep(Duration::from_millis(10)).await;
     }
 
-    nodes.iter_mut().for_each(Node::kill);
+    drop(nodes);
     assert_eq!(guard.lost().await, Lost::Unconfirmed);
     assert!(guard.check().is_err());
 }

@@ -1,43 +1,24 @@
-//! Nodes as child processes in a temporary folder.
+//! A cluster in a temporary folder, with a client.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use gossip_client::{Client, OpId, Options, ShardSpec, Tls};
-use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
+pub(crate) use gossip_programs::{Node, TEST_TIMEOUT, free_addresses};
 use tempfile::TempDir;
 
 pub(crate) const RUN: &str = "r";
 
-/// A timeout that suffices even on a busy machine.
-pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The server binary. Tests of planted bugs override it with a build that has them.
+/// The server binary.
 pub(crate) fn program() -> Command {
-    let other = std::env::var_os("GOSSIP_TEST_WORKER");
-    without_flags(Command::new(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_gossip-worker").into())))
-}
-
-/// Removes inherited `GOSSIP_` variables.
-fn without_flags(mut command: Command) -> Command {
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GOSSIP_")) {
-        command.env_remove(name);
-    }
-    command
-}
-
-pub(crate) fn free_addresses(count: usize) -> Vec<String> {
-    (0..count).map(|_| gossip_programs::free_address().to_string()).collect()
+    gossip_programs::command("gossip-worker")
 }
 
 /// A `gossipctl` command for these endpoints.
 pub(crate) fn gossipctl_command(endpoints: &[String], args: &[&str]) -> Command {
-    let mut command = without_flags(Command::new(env!("CARGO_BIN_EXE_gossipctl")));
+    let mut command = gossip_programs::command("gossipctl");
     command.args(["--endpoints", &endpoints.join(",")]).args(args).stdin(Stdio::null());
     command
 }
@@ -50,108 +31,6 @@ pub(crate) fn gossipctl(endpoints: &[String], args: &[&str]) -> Output {
 /// Runs the server until it exits.
 pub(crate) fn run_to_end(args: &[&str]) -> Output {
     program().args(args).stdin(Stdio::null()).output().unwrap()
-}
-
-pub(crate) struct Node {
-    child: Option<Child>,
-    pub(crate) name: String,
-    pub(crate) address: String,
-    args: Vec<String>,
-    log: PathBuf,
-    /// The node's limit on file descriptors, if it is not inherited.
-    files: Option<u32>,
-}
-
-impl Node {
-    pub(crate) fn new(folder: &Path, name: &str, address: &str, how: &[&str]) -> Self {
-        let data = folder.join(name).display().to_string();
-        let mut args: Vec<String> =
-            ["--id", name, "--listen", address, "--data", &data].iter().map(|s| (*s).into()).collect();
-        args.extend(how.iter().map(|s| (*s).to_owned()));
-        let mut node = Node {
-            child: None,
-            name: name.into(),
-            address: address.into(),
-            args,
-            log: folder.join(format!("{name}.log")),
-            files: None,
-        };
-        node.start();
-        node
-    }
-
-    pub(crate) fn start(&mut self) {
-        assert!(self.child.is_none(), "{} is already running", self.name);
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
-        let mut command = program();
-        if let Some(files) = self.files {
-            let program = command.get_program().to_owned();
-            command = without_flags(Command::new("sh"));
-            command.args(["-c", &format!("ulimit -n {files}; exec \"$0\" \"$@\"")]).arg(program);
-        }
-        command.args(&self.args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.child = Some(command.spawn().unwrap());
-    }
-
-    /// Restarts the node with additional flags.
-    pub(crate) fn restart_with(&mut self, more: &[String]) {
-        self.signal(Signal::SIGTERM);
-        self.ended();
-        let usual = self.args.len();
-        self.args.extend_from_slice(more);
-        self.start();
-        self.args.truncate(usual);
-    }
-
-    pub(crate) fn has_ended(&mut self) -> bool {
-        self.child.as_mut().is_none_or(|child| child.try_wait().unwrap().is_some())
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) {
-        let pid = self.child.as_ref().unwrap().id();
-        kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).unwrap();
-    }
-
-    /// Sends SIGSTOP, and waits until it has taken effect.
-    pub(crate) fn pause(&self) {
-        self.signal(Signal::SIGSTOP);
-        let pid = Pid::from_raw(self.child.as_ref().unwrap().id().cast_signed());
-        assert_eq!(waitpid(pid, Some(WaitPidFlag::WUNTRACED)), Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
-    }
-
-    /// Waits until the node exits.
-    pub(crate) fn ended(&mut self) -> ExitStatus {
-        let mut child = self.child.take().unwrap();
-        let start = Instant::now();
-        loop {
-            if let Some(status) = child.try_wait().unwrap() {
-                return status;
-            }
-            if start.elapsed() > TEST_TIMEOUT {
-                self.child = Some(child);
-                panic!("{} has not exited\n{}", self.name, self.log());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    pub(crate) fn kill(&mut self) {
-        self.signal(Signal::SIGKILL);
-        self.ended();
-    }
-
-    pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
-    }
 }
 
 pub(crate) struct Cluster {
@@ -208,7 +87,7 @@ impl Cluster {
         let mut cluster = Cluster::start(count, &[]).await;
         for node in &mut cluster.nodes {
             node.kill();
-            node.files = Some(files);
+            node.max_files = Some(files);
             node.start();
         }
         cluster.ready().await;
@@ -227,7 +106,7 @@ impl Cluster {
 
     /// Waits until every running node is ready.
     pub(crate) async fn ready(&self) {
-        for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.child.is_some()) {
+        for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.is_started()) {
             let serves = async || self.at(index).status().await.is_ok_and(|status| status.ready);
             until(&node.name, serves).await;
         }
@@ -246,7 +125,7 @@ impl Cluster {
     pub(crate) async fn leader(&self) -> usize {
         let start = Instant::now();
         loop {
-            for index in (0..self.nodes.len()).filter(|&index| self.nodes[index].child.is_some()) {
+            for index in (0..self.nodes.len()).filter(|&index| self.nodes[index].is_started()) {
                 if let Ok(status) = self.at(index).status().await
                     && status.ready
                     && status.leader == self.nodes[index].name

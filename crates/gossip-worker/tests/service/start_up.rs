@@ -227,7 +227,8 @@ async fn a_node_that_is_not_admitted_logs_it_and_can_be_stopped() {
 #[test]
 fn dev_ignores_the_environment_of_real_nodes() {
     let mut command = program();
-    command.args(["dev", "--listen", "127.0.0.1:0"]).env("GOSSIP_JOIN", "127.0.0.1:1").env("GOSSIP_ID", "n7");
+    command.args(["dev", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"]);
+    command.env("GOSSIP_JOIN", "127.0.0.1:1").env("GOSSIP_ID", "n7");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut first = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut first).unwrap();

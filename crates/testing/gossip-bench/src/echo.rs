@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::load::{Cycle, Step};
-use crate::processes::{Server, free_addresses};
+use crate::processes::Server;
 use crate::services::Service;
 use crate::unary::Calls;
 
@@ -72,7 +72,7 @@ impl Service for Echo {
 
     async fn start(_: usize) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let address = free_addresses(1)?.remove(0);
+        let address = gossip_programs::free_address();
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--serve-echo", &address]);
         Ok(Echo { servers: [Server::start(command, address, &folder.path().join("log"))?], _folder: folder })

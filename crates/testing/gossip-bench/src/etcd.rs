@@ -8,7 +8,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::load::{Cycle, Step};
 use crate::network::{Network, peer_addresses};
-use crate::processes::{Server, free_addresses, on_path};
+use crate::processes::{Server, on_path};
 use crate::services::{NODES, Replicated, Service};
 
 #[allow(clippy::all, missing_debug_implementations, unreachable_pub)]
@@ -108,7 +108,7 @@ pub(crate) struct Etcd {
 impl Etcd {
     async fn launch(network: Option<&mut Network>) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let addresses = free_addresses(2 * NODES)?;
+        let addresses = gossip_programs::free_addresses(2 * NODES);
         let (clients, peers) = addresses.split_at(NODES);
         let advertised = peer_addresses(network, peers).await?;
         let cluster: Vec<String> = (1..).zip(&advertised).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();

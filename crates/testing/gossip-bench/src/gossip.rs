@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::load::{Cycle, Step};
 use crate::network::{Network, peer_addresses};
-use crate::processes::{Server, free_addresses, sibling};
+use crate::processes::{Server, sibling};
 use crate::services::{NODES, Replicated, Service};
 
 pub(crate) const RUN: &str = "bench";
@@ -66,7 +66,7 @@ impl<const TLS: bool> Gossip<TLS> {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let program = setup.program.clone().map_or_else(|| sibling("gossip-worker"), Ok)?;
         let tls = TLS.then(|| Self::create_certificates(folder)).transpose()?;
-        let mut addresses = free_addresses(if setup.metrics { 2 * setup.nodes } else { setup.nodes })?;
+        let mut addresses = gossip_programs::free_addresses(if setup.metrics { 2 * setup.nodes } else { setup.nodes });
         let metrics_addresses = addresses.split_off(setup.nodes);
         let peers = peer_addresses(network, &addresses).await?;
         let peers: Vec<String> = (1..).zip(peers).map(|(n, address)| format!("n{n}={address}")).collect();

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls, Statement};
 
 use crate::load::{Cycle, Step};
-use crate::processes::{Server, free_addresses};
+use crate::processes::Server;
 use crate::services::Service;
 
 /// The id of the user `nobody`, because PostgreSQL refuses to run as root.
@@ -68,7 +68,7 @@ impl Service for Postgres {
         };
         let made = program("initdb").args(["--auth=trust", "--username=bench"]).output()?;
         ensure!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
-        let endpoint = free_addresses(1)?.remove(0);
+        let endpoint = gossip_programs::free_address();
         let (host, port) = endpoint.split_once(':').context("the address has no port")?;
         let mut command = program("postgres");
         command.args(["-h", host, "-p", port, "-k", "", "-N", &(2 * workers + 10).to_string()]);

@@ -1,7 +1,6 @@
 //! The servers under test: child processes that end with the benchmark.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -110,12 +109,6 @@ pub(crate) fn mib(pid: u32, name: &str) -> Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kib = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().nth(1));
     Ok(kib.with_context(|| format!("/proc/PID/status has no {name} field"))?.parse::<u64>()? >> 10)
-}
-
-/// Returns `count` unused loopback addresses.
-pub(crate) fn free_addresses(count: usize) -> Result<Vec<String>> {
-    let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
-    listeners.iter().map(|l| Ok(l.local_addr()?.to_string())).collect()
 }
 
 /// Finds the program `name` in this program's directory.

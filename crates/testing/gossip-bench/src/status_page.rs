@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::http::get;
-use crate::processes::{Server, free_addresses, sibling};
+use crate::processes::{Server, sibling};
 
 const RUN: &str = "bench";
 const PATHS: [&str; 2] = ["/", "/run/default/bench"];
@@ -24,7 +24,7 @@ const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) async fn print(shards: usize, time: Duration) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let addresses = free_addresses(2)?;
+    let addresses = gossip_programs::free_addresses(2);
     let grpc = &addresses[0];
     let http = &addresses[1];
     let mut command = Command::new(sibling("gossip-worker")?);

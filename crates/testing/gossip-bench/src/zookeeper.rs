@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::load::{Cycle, Step};
-use crate::processes::{Server, free_addresses, on_path};
+use crate::processes::{Server, on_path};
 use crate::services::{NODES, Service};
 
 /// Downloads the server and its libraries into `folder`, and returns their class path. Maven caches them.
@@ -62,7 +62,7 @@ impl Service for ZooKeeper {
     async fn start(workers: usize) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let class_path = download(folder.path())?;
-        let addresses = free_addresses(3 * NODES)?;
+        let addresses = gossip_programs::free_addresses(3 * NODES);
         let mut config =
             "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false\n".to_owned();
         for (n, own) in (1..).zip(addresses.chunks(3)) {

@@ -5,14 +5,13 @@ pub mod damage;
 mod local;
 pub mod logs;
 pub mod machine;
-mod ports;
 mod process;
 mod tuning;
 mod watchdog;
 mod wiring;
 
+pub use gossip_programs::Port;
 pub use local::{Cluster, Node, NodeEnded, Plan};
-pub use ports::Port;
 pub use process::{Environment, Process};
 pub use tuning::Tuning;
 pub use watchdog::Watchdog;

@@ -6,11 +6,9 @@ use std::process::{Command, Output};
 use gossip_check::history::Value;
 
 fn verify(arguments: &[&str], store: &Path) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_gossip-verify"))
+    gossip_programs::command("gossip-verify")
         .args(arguments)
         .env("GOSSIP_STORE", store)
-        .env_remove("GOSSIP_WORKER")
-        .env_remove("GOSSIP_VERIFY_WORKER")
         .output()
         .expect("gossip-verify runs")
 }
@@ -116,7 +114,7 @@ fn a_closed_terminal_ends_a_run_in_order() {
     let store = tempfile::tempdir().expect("a folder");
     let folder = tempfile::tempdir().expect("a folder");
     let worker = stub_node(folder.path(), "exec sleep 60");
-    let mut run = Command::new(env!("CARGO_BIN_EXE_gossip-verify"))
+    let mut run = gossip_programs::command("gossip-verify")
         .args(["test", "--worker", &worker, "--nemesis", "none"])
         .env("GOSSIP_STORE", store.path())
         .stderr(std::process::Stdio::piped())
@@ -174,7 +172,7 @@ fn the_printed_command_quotes_the_history_file() {
     let report = String::from_utf8_lossy(&output.stdout);
     let printed = report.lines().find_map(|line| line.strip_prefix("  gossip-verify ")).expect("a command");
     assert!(printed.starts_with("check --gossip-bound 4 "), "{printed}");
-    let again = Command::new("sh")
+    let again = gossip_programs::isolated("sh")
         .args(["-c", &format!("\"$0\" {printed}"), env!("CARGO_BIN_EXE_gossip-verify")])
         .output()
         .expect("sh runs");
@@ -273,7 +271,7 @@ fn gossip_worker_selects_the_binary_unless_it_is_a_worker_id() {
         (&[("GOSSIP_WORKER", "/nonexistent/old"), ("GOSSIP_VERIFY_WORKER", "/nonexistent/new")], "/nonexistent/new"),
         (&[("GOSSIP_WORKER", "host-17")], "ignoring GOSSIP_WORKER=host-17"),
     ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-verify"));
+        let mut command = gossip_programs::command("gossip-verify");
         command.args(["test", "--mutant", "no-such-bug"]).env_remove("GOSSIP_VERIFY_WORKER");
         let output = command.envs(variables.iter().copied()).output().expect("gossip-verify runs");
         assert!(stderr(&output).contains(expected) && !stderr(&output).contains("--worker host-17"), "{output:?}");

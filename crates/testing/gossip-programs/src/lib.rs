@@ -1,58 +1,11 @@
-//! Builds a program of another package for a test. Cargo builds only the programs of the test's own package.
+//! The fixture of tests with real processes: the workspace's programs, nodes, and ports for them.
 
+mod node;
 mod ports;
+mod programs;
+mod wait;
 
-use std::collections::BTreeMap;
-use std::env;
-use std::path::PathBuf;
-use std::process::Command;
-use std::sync::{Mutex, PoisonError};
-
-pub use ports::free_address;
-
-/// Cargo sets these for a running test. Some build scripts watch them, so passing them on would rebuild dependencies.
-const PACKAGE_VARIABLES: [&str; 3] = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
-
-/// The path of an up-to-date build of this program. Under a `cargo test` of the whole workspace, nothing is compiled.
-///
-/// # Panics
-/// The workspace has no such program, or it does not compile.
-pub fn path(name: &str) -> PathBuf {
-    static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
-    // After a failed build, each test reports the compiler's error instead of a poisoned lock.
-    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    built.entry(name.to_owned()).or_insert_with(|| build(name)).clone()
-}
-
-fn build(name: &str) -> PathBuf {
-    let mut cargo = cargo_build();
-    let output = cargo.args(["--bin", name]).output().expect("cargo starts");
-    assert!(output.status.success(), "building {name} failed:\n{}", String::from_utf8_lossy(&output.stderr));
-    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<serde_json::Value>();
-    let mut programs = messages.filter_map(|message| message.ok()?["executable"].as_str().map(PathBuf::from));
-    programs.next().unwrap_or_else(|| panic!("cargo reported no executable for {name}"))
-}
-
-/// `cargo build` with the profile and target directory of the running test, which is `TARGET/PROFILE/deps/TEST`.
-fn cargo_build() -> Command {
-    let test = env::current_exe().expect("the test's own path");
-    let folder = test.ancestors().nth(2).expect("the test is in a target directory");
-    let profile = folder.file_name().expect("the test is in a profile's folder");
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
-    // Selecting one package would change the features of its dependencies, and rebuild them.
-    cargo.args(["build", "--locked", "--workspace", "--message-format=json-render-diagnostics"]);
-    cargo.arg("--target-dir").arg(folder.parent().expect("the test is in a target directory"));
-    if profile != "debug" {
-        cargo.arg("--profile").arg(profile);
-    }
-    if cfg!(feature = "mutants") {
-        cargo.arg("--features=mutants");
-    }
-    for (variable, _) in env::vars_os() {
-        if PACKAGE_VARIABLES.iter().any(|prefix| variable.as_encoded_bytes().starts_with(prefix.as_bytes())) {
-            cargo.env_remove(variable);
-        }
-    }
-    cargo
-}
+pub use node::Node;
+pub use ports::{Port, free_address, free_addresses};
+pub use programs::{command, isolated, path};
+pub use wait::{TEST_TIMEOUT, until};

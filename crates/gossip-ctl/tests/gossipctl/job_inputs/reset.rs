@@ -73,7 +73,7 @@ fn a_refused_reset_changes_nothing() {
 #[tokio::test]
 async fn an_interrupted_reset_is_finished_by_repeating_it() {
     let (fixture, lines) = job();
-    let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
+    let client = Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap();
     let mut job: Value =
         serde_json::from_slice(&client.get_run("r", Default::default()).await.unwrap().value.metadata).unwrap();
     let shards = client.list_shards("r", None, None, 100, Default::default()).await.unwrap().value.items;

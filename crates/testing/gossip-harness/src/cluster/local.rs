@@ -129,7 +129,8 @@ impl Cluster {
         let watchdog = Arc::new(Watchdog::start()?);
         watchdog.remove_with_us(folder.path());
         let machine = Machine::now(vec![folder.path().to_owned(), plan.logs.clone()]);
-        let ports = (0..plan.nodes).map(|_| Port::take()).collect::<Result<Vec<_>>>()?;
+        let ports =
+            (0..plan.nodes).map(|_| Port::take().context("cannot reserve a port")).collect::<Result<Vec<_>>>()?;
         let real: Vec<SocketAddr> = ports.iter().map(|port| (Ipv4Addr::LOCALHOST, port.number()).into()).collect();
         let wiring = Wiring::open(&real, true, true).await?;
         let node = |(number, port): (usize, Port)| -> Result<Node> {

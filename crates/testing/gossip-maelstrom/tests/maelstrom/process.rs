@@ -1,7 +1,7 @@
 //! Tests the Maelstrom binary through stdin and stdout.
 
 use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// Runs the binary with these input lines, and returns its output.
 fn run(lines: &[&[u8]]) -> Output {
-    let mut child = Command::new(gossip_programs::path("maelstrom_gossip"))
+    let mut child = gossip_programs::command("maelstrom_gossip")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
