@@ -1,14 +1,13 @@
 //! A distributed scan reports each file once and equals a local scan, even if its workers are killed.
 
 use crate::sandbox::{Sandbox, token};
-use gossip_client::{Client, Options};
-use gossip_programs::Node;
+use gossip_client::{Client, Consistency, Options, ShardInfo, ShardStatus};
+use gossip_programs::{Node, until};
 use gossip_scan::cluster::{ScanSpec, read};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
 
 const RULES: &str = "[[rules]]\nid = \"token\"\nregex = '''tok_[0-9a-z]{16}'''\nkeywords = [\"tok_\"]\n";
 
@@ -23,10 +22,10 @@ fn output(folder: &Path, node: &str, args: &[&str]) -> Output {
     program(folder, node, args).output().expect("it runs")
 }
 
-/// Hard links to one large file take time to scan, but no disk space.
+/// About 26 MB, mostly as hard links to one file.
 fn corpus(folder: &Path) -> BTreeSet<String> {
     fs::write(folder.join("rules.toml"), RULES).expect("a file");
-    fs::write(folder.join("filler"), "some words that are no secret\n".repeat(30_000)).expect("a file");
+    fs::write(folder.join("filler"), "some words that are no secret\n".repeat(300)).expect("a file");
     let mut names = BTreeSet::new();
     for number in 0..3_000 {
         let name = format!("{}/{}.d/{number}", number % 7, number % 11);
@@ -42,6 +41,39 @@ fn corpus(folder: &Path) -> BTreeSet<String> {
     names
 }
 
+/// The shards of the run `r` that this worker has leased, and not yet finished.
+fn leased_shards(node: &str, worker: &Child) -> Vec<ShardInfo> {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let page = runtime.block_on(async {
+        let client = Client::connect(vec![node.to_owned()], Options::default()).await.expect("a node");
+        client.list_shards("r", Some(ShardStatus::Active), None, 1_000, Consistency::Linearizable).await
+    });
+    // A worker's name contains its process id.
+    let pid = format!("-{}-", worker.id());
+    let mut shards = page.expect("a run").value.items;
+    shards.retain(|shard| shard.lease.as_ref().is_some_and(|lease| lease.worker.contains(&pid)));
+    shards
+}
+
+/// Replaces workers in turn, until `count` of them were killed in the middle of a shard.
+fn interrupt(count: usize, node: &str, workers: &mut [Child], start: impl Fn() -> Child) {
+    let mut interrupted = 0;
+    while interrupted < count {
+        let worker = &mut workers[interrupted % workers.len()];
+        until("a worker has a shard with a checkpoint", || {
+            assert_eq!(worker.try_wait().expect("a child"), None, "the scan ended after {interrupted} interruptions");
+            leased_shards(node, worker).iter().any(|shard| shard.cursor.is_some())
+        });
+        worker.kill().expect("a child");
+        worker.wait().expect("a child");
+        // It may have finished the shard just before it was killed.
+        if !leased_shards(node, worker).is_empty() {
+            interrupted += 1;
+        }
+        *worker = start();
+    }
+}
+
 #[test]
 fn killed_workers_lose_and_repeat_nothing() {
     let temporary = tempfile::tempdir().expect("a folder");
@@ -52,15 +84,15 @@ fn killed_workers_lose_and_repeat_nothing() {
     let scan = |args: &[&str]| output(folder, node, args);
     assert!(scan(&["start", "--run", "r", "--results", "shared", "src"]).status.success());
 
-    let work = || program(folder, node, &["work", "--run", "r", "--lease", "2", "-j", "1"]).spawn().expect("it runs");
-    let mut workers: Vec<Child> = (0..2).map(|_| work()).collect();
-    for turn in 0..6 {
-        std::thread::sleep(Duration::from_millis(700));
-        let worker = &mut workers[turn % 2];
-        worker.kill().expect("a child");
-        worker.wait().expect("a child");
-        workers[turn % 2] = work();
-    }
+    let work = |flags: &[&str]| {
+        let mut command = program(folder, node, &["work", "--run", "r", "--lease", "2", "-j", "1"]);
+        command.args(flags).spawn().expect("it runs")
+    };
+    // At this rate, not even the fastest machine finishes before the last interruption.
+    let work_slowly = || work(&["--max-rate", "0.2"]);
+    let mut workers = [work_slowly(), work_slowly()];
+    interrupt(4, node, &mut workers, work_slowly);
+    interrupt(2, node, &mut workers, || work(&["--max-rate", "2"]));
     assert!(workers.iter_mut().all(|worker| worker.wait().expect("a child").success()));
 
     let report = scan(&["report", "--run", "r", "--format", "jsonl"]);
@@ -153,12 +185,7 @@ fn a_distributed_history_scan_pins_refs_and_equals_the_local_scan() {
         work.stderr(Stdio::null()).spawn().expect("it runs")
     };
     let mut workers = [work(), work(), work()];
-    for worker in &mut workers {
-        std::thread::sleep(Duration::from_millis(1_200));
-        worker.kill().expect("a child");
-        worker.wait().expect("a child");
-        *worker = work();
-    }
+    interrupt(3, &cluster.address, &mut workers, work);
     assert!(workers.iter_mut().all(|worker| worker.wait().expect("a child").success()));
     let report = sandbox.scan("", &command("report --format jsonl"));
     assert_eq!((report.code, &report.stdout), (2, &local.stdout), "{report:?}");

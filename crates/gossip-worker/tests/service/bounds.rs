@@ -1,7 +1,7 @@
 //! Unfinished requests and unread responses use limited memory, and do not block other clients. These tests use raw
 //! HTTP/2, because gRPC libraries do not misbehave like this.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_client::{Client, Consistency, OpId, ShardSpec};
@@ -11,11 +11,11 @@ use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use prost::Message as _;
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tonic::Status;
 use tonic::codegen::http::Request;
 
-use crate::kit::{Cluster, RUN, free_addresses, scrape, until};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, scrape, until};
 
 const LEASE: Duration = Duration::from_secs(60);
 /// The minimum of `--in-flight-mib`.
@@ -66,9 +66,9 @@ fn message(announced: usize, sent: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The error response, if one has arrived.
+/// Waits for the response, and returns its error.
 async fn refusal(answer: ResponseFuture) -> Option<ErrorDetail> {
-    let answer = tokio::time::timeout(Duration::from_millis(200), answer).await.ok()?.unwrap();
+    let answer = tokio::time::timeout(TEST_TIMEOUT, answer).await.expect("no response").unwrap();
     Status::from_header_map(answer.headers()).map(|status| ErrorDetail::from_status(&status))
 }
 
@@ -84,14 +84,14 @@ async fn large_run(client: &Client, run: &str, shards: usize) -> Result<(), goss
     client.register_shards(OpId::random(), run, (0..shards).map(shard).collect(), true).await.map(drop)
 }
 
+/// `client` does not retry, so no call may be rejected. The caller then checks that the budget is still exhausted, so
+/// none has waited for room either.
 async fn others_are_served(client: &Client) {
-    let started = Instant::now();
     for _ in 0..20 {
         let grant = client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();
         client.renew(OpId::random(), RUN, &grant.lease, LEASE).await.unwrap();
         client.release(OpId::random(), RUN, &grant.lease).await.unwrap();
     }
-    assert!(started.elapsed() < Duration::from_secs(10), "60 calls took {:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -99,12 +99,11 @@ async fn partial_requests_stay_within_their_budget() {
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--in-flight-mib", "16", "--metrics-listen", &metrics]).await;
     cluster.prepare(1).await;
-    let client = &cluster.client;
-    let once = cluster.at(0);
+    let client = &cluster.client_with_long_attempts();
+    let once = client.pinned(&cluster.nodes[0].address);
     client.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
     let mut rude = Vec::new();
     let mut halves = Vec::new();
-    let mut refused = 0;
     for _ in 0..4 {
         let mut connection = RawClient::connect(&cluster.nodes[0].address, 64 << 10).await;
         for _ in 0..25 {
@@ -114,24 +113,27 @@ async fn partial_requests_stay_within_their_budget() {
         rude.push(connection);
     }
     let mut bodies = Vec::new();
+    let mut responses = JoinSet::new();
     for (answer, body) in halves {
         bodies.push(body);
-        let Some(detail) = refusal(answer).await else { continue };
+        responses.spawn(refusal(answer));
+    }
+    for _ in 0..98 {
+        let detail = responses.join_next().await.unwrap().unwrap().expect("no refusal");
         assert_eq!((detail.reason.as_str(), detail.definite), ("OVERLOADED", true));
         assert!(detail.retry_after.is_some());
-        refused += 1;
     }
-    assert_eq!(refused, 98, "twice 7 MiB fit");
     until("the gauge", async || counted(&metrics, "arriving") == Some(14 << 20)).await;
-    others_are_served(client).await;
+    others_are_served(&once).await;
     let overloaded = large_run(&once, "large", 200).await.unwrap_err();
     assert_eq!((overloaded.reason.as_str(), overloaded.definite), ("OVERLOADED", true), "{overloaded}");
     assert!(overloaded.retry_after.is_some());
     let other = once.for_tenant("other");
     other.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
     large_run(&other, "large", 200).await.expect("another tenant has its own share");
+    assert!(responses.try_join_next().is_none(), "twice 7 MiB fit");
     // The clients disconnect.
-    drop((rude, bodies));
+    drop((responses, rude, bodies));
     until("room", async || large_run(&once, "large", 200).await.is_ok()).await;
     until("the gauge", async || counted(&metrics, "arriving") == Some(0)).await;
 }
@@ -141,8 +143,8 @@ async fn unread_responses_stay_within_their_budget() {
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--in-flight-mib", "16", "--metrics-listen", &metrics]).await;
     cluster.prepare(1).await;
-    let client = &cluster.client;
-    let once = cluster.at(0);
+    let client = &cluster.client_with_long_attempts();
+    let once = client.pinned(&cluster.nodes[0].address);
     client.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
     large_run(client, "large", 200).await.unwrap();
     let request = v1::ListShardsRequest {
@@ -174,7 +176,7 @@ async fn unread_responses_stay_within_their_budget() {
         counted(&metrics, "reads").is_some_and(|bytes| (BUDGET - (2 << 20)..=BUDGET).contains(&bytes))
     })
     .await;
-    others_are_served(client).await;
+    others_are_served(&once).await;
     let page = || once.list_shards("large", None, None, 1_000, Consistency::Stale);
     assert_eq!(page().await.unwrap_err().reason, "OVERLOADED");
     let other = once.for_tenant("other");
