@@ -1,9 +1,11 @@
 //! A self-contained HTML page, grouped by secret.
 
-use super::{Report, best_evidence, display, ignored};
+use super::display::{self, plain};
+use super::{Grouped, Report, best_evidence, ignored};
 use crate::item::REDACTED;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use maud::{Markup, html};
 use sha2::{Digest, Sha256};
 use std::io::{self, Write};
 
@@ -40,43 +42,50 @@ impl Report {
         )?;
         writeln!(out, "<output id=\"shown\"></output></p>")?;
         for group in findings.groups() {
-            let first = group[0].found;
-            let description = self.rules.get(&first.rule).map_or("", |rule| &rule.description);
-            writeln!(
-                out,
-                "<section class=\"secret\"><h2>{} <small>{}</small> <small>({})</small></h2><ul>",
-                escape(&first.rule),
-                escape(description),
-                best_evidence(group)
-            )?;
-            for finding in group {
-                write!(out, "<li>{}", escape(&display::location(finding.file, finding.found)))?;
-                if let Some(commit) = &finding.found.commit {
-                    write!(out, " <q>{}</q>", escape(&commit.message))?;
-                }
-                if finding.found.start_line > 0 {
-                    let context = escape(finding.found.context.as_deref().unwrap_or_default());
-                    let secret = escape(finding.found.text.as_ref().map_or(REDACTED, |text| &text.secret));
-                    write!(out, "<code>{context}<mark>{secret}</mark></code>")?;
-                }
-                let fingerprint =
-                    ignored::stable_fingerprint(&display::place(finding.file, finding.found), finding.found);
-                writeln!(out, " <small>To accept it, add to .gitleaksignore: {}</small></li>", escape(&fingerprint))?;
-            }
-            writeln!(out, "</ul></section>")?;
+            writeln!(out, "{}", self.secret_section(group).into_string())?;
         }
         if !self.is_complete() {
-            writeln!(out, "<section id=\"unscanned\"><h2>Not scanned</h2><ul>")?;
-            for (file, reason) in self.skipped() {
-                writeln!(out, "<li>{}: {}</li>", escape(&display::path(&file.0)), escape(reason))?;
-            }
-            writeln!(out, "</ul></section>")?;
+            writeln!(out, "{}", self.unscanned_section().into_string())?;
         }
         writeln!(out, "<script>{SCRIPT}</script>\n</html>")
     }
+
+    fn secret_section(&self, group: &[Grouped<'_>]) -> Markup {
+        let rule = &group[0].found.rule;
+        let description = self.rules.get(rule).map_or("", |rule| &rule.description);
+        html! {
+            section class="secret" {
+                h2 { (plain(rule)) " " small { (plain(description)) } " " small { "(" (best_evidence(group)) ")" } }
+                ul { @for finding in group { "\n" (location_item(finding)) } }
+            }
+        }
+    }
+
+    fn unscanned_section(&self) -> Markup {
+        html! {
+            section id="unscanned" {
+                h2 { "Not scanned" }
+                ul {
+                    @for (file, reason) in self.skipped() {
+                        "\n" li { (plain(&display::path(&file.0))) ": " (plain(reason)) }
+                    }
+                }
+            }
+        }
+    }
 }
 
-/// Escapes text for the content of an element. No scanned text is written into an attribute.
-fn escape(text: &str) -> String {
-    display::plain(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+fn location_item(finding: &Grouped<'_>) -> Markup {
+    let found = finding.found;
+    let context = found.context.as_deref().unwrap_or_default();
+    let secret = found.text.as_ref().map_or(REDACTED, |text| &text.secret);
+    let fingerprint = ignored::stable_fingerprint(&display::place(finding.file, found), found);
+    html! {
+        li {
+            (plain(&display::location(finding.file, found)))
+            @if let Some(commit) = &found.commit { " " q { (plain(&commit.message)) } }
+            @if found.start_line > 0 { code { (plain(context)) mark { (plain(secret)) } } }
+            " " small { "To accept it, add to .gitleaksignore: " (plain(&fingerprint)) }
+        }
+    }
 }

@@ -259,5 +259,5 @@ fn nanos(ns: i64) -> f64 {
 }
 
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    maud::Render::render(text).into_string()
 }

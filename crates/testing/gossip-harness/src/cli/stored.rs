@@ -11,6 +11,7 @@ use axum::routing::get;
 use clap::Args;
 use gossip_check::judge::Validity;
 use gossip_check::report::{stderr, stdout};
+use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::watch;
 
@@ -173,16 +174,20 @@ fn row(run: &Path, path: &str) -> Option<String> {
     files.sort();
     let main =
         ["report.html", "summary.md", "history.edn"].into_iter().find(|name| files.iter().any(|file| file == name))?;
-    let links: String =
-        files.iter().filter(|file| *file != main).map(|file| link(&format!("{path}/{file}"), file) + " ").collect();
-    let main = link(&format!("{path}/{main}"), path);
-    Some(format!("<tr><td>{}</td><td>{main}</td><td>{links}</td></tr>\n", result(run)))
+    let row = html! {
+        tr {
+            td { (result(run)) }
+            td { (link(&format!("{path}/{main}"), path)) }
+            td { @for file in files.iter().filter(|file| *file != main) { (link(&format!("{path}/{file}"), file)) " " } }
+        }
+    };
+    Some(row.into_string() + "\n")
 }
 
 /// Escapes a path for a URL: users may name a folder `100% #3?`.
-fn link(path: &str, text: &str) -> String {
+fn link(path: &str, text: &str) -> Markup {
     const KEPT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    format!("<a href=\"/{}\">{}</a>", utf8_percent_encode(path, KEPT), escape(text))
+    html! { a href={ "/" (utf8_percent_encode(path, KEPT)) } { (text) } }
 }
 
 fn folders(path: &Path) -> Vec<PathBuf> {
@@ -196,17 +201,13 @@ fn result(run: &Path) -> String {
         return summary(run);
     }
     let line = report.lines().find_map(|line| line.strip_prefix("Result: ")).unwrap_or("-");
-    escape(line.split_whitespace().next().unwrap_or("-"))
+    line.split_whitespace().next().unwrap_or("-").to_owned()
 }
 
 /// The summary line of `test-all`, such as `118 valid, 0 invalid, 3 unknown`.
 fn summary(run: &Path) -> String {
     let text = std::fs::read_to_string(run.join("summary.md")).unwrap_or_default();
-    escape(text.lines().find(|line| line.contains(" valid, ")).unwrap_or("not judged"))
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
+    text.lines().find(|line| line.contains(" valid, ")).unwrap_or("not judged").to_owned()
 }
 
 async fn file(State(store): State<PathBuf>, UrlPath(path): UrlPath<String>) -> Response {
@@ -229,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_link_leads_to_its_file_whatever_the_name() {
-        let html = link("100% #3?/a<b>.txt", "a<b>.txt");
-        assert_eq!(html, "<a href=\"/100%25%20%233%3F/a%3Cb%3E.txt\">a&lt;b>.txt</a>");
+        let html = link("100% #3?/a<b>.txt", "a<b>.txt").into_string();
+        assert_eq!(html, "<a href=\"/100%25%20%233%3F/a%3Cb%3E.txt\">a&lt;b&gt;.txt</a>");
     }
 }
