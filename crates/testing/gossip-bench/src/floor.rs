@@ -11,8 +11,8 @@ const WRITES: usize = 2_000;
 
 /// The disk's share of the cost: two threads each overwrite a few bytes of a file and sync it.
 pub(crate) fn parallel_syncs() -> Result<Duration> {
-    let other = spawn(|| median(syncer()?));
-    Ok(median(syncer()?)?.max(other.join().expect("syncing does not panic")?))
+    let other = spawn(|| median_time(syncer()?));
+    Ok(median_time(syncer()?)?.max(other.join().expect("syncing does not panic")?))
 }
 
 /// A write to a majority of three nodes. A client sends one byte over TCP. The leader forwards it to one follower, both sync, and
@@ -25,7 +25,7 @@ pub(crate) fn replicated_write() -> Result<Duration> {
         sync()?;
         follower.read_exact(&mut [0])
     })?;
-    median(|| leader.write_all(&[0]).and_then(|()| leader.read_exact(&mut [0])))
+    median_time(|| leader.write_all(&[0]).and_then(|()| leader.read_exact(&mut [0])))
 }
 
 /// Syncs a file periodically while `task` runs, and returns the slowest sync. While the disk stalls, no durable call can be
@@ -70,12 +70,12 @@ fn syncer() -> Result<impl FnMut() -> Result<()>> {
     Ok(move || file.write_all_at(&[1; 128], 0).and_then(|()| file.sync_data()))
 }
 
-fn median(mut write: impl FnMut() -> Result<()>) -> Result<Duration> {
+fn median_time(mut write: impl FnMut() -> Result<()>) -> Result<Duration> {
     let mut took = Vec::new();
     for _ in 0..WRITES {
         let started = Instant::now();
         write()?;
         took.push(started.elapsed());
     }
-    Ok(*took.select_nth_unstable(WRITES / 2).1)
+    Ok(crate::statistics::median(&took))
 }

@@ -12,6 +12,7 @@ use gossip_client::LeaseGuard;
 use crate::etcd::{self, Etcd};
 use crate::gossip::Gossip;
 use crate::services::Service;
+use crate::statistics::median;
 
 const CONTENDERS: usize = 16;
 
@@ -32,21 +33,16 @@ pub(crate) async fn print(time: Duration, rounds: u64, with_etcd: bool) -> Resul
             theirs.push(rate(&sessions, time, lock, etcd::Session::unlock).await?);
         }
     }
-    let ours = median(ours);
+    let ours = median(&ours);
     println!("  {:10} {ours:8.0} a second", Gossip::<false>::NAME);
     if etcd.is_some() {
-        let theirs = median(theirs);
+        let theirs = median(&theirs);
         println!("  {:10} {theirs:8.0} a second; ours is {:.2} times that", Etcd::NAME, ours / theirs);
     } else if with_etcd {
         println!("  {:10} skipped (not installed)", Etcd::NAME);
     }
     println!();
     Ok(())
-}
-
-fn median(mut rates: Vec<f64>) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
 }
 
 async fn connections<S: Service>(service: &S) -> Result<Vec<S::Connection>> {

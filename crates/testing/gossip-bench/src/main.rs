@@ -25,6 +25,7 @@ mod scan;
 mod services;
 mod simulation;
 mod soak;
+mod statistics;
 mod status_page;
 mod throughput;
 mod unary;

@@ -14,6 +14,7 @@ use crate::gossip::{Gossip, LEASE, Setup, shard};
 use crate::http::get;
 use crate::load::CHECKPOINTS;
 use crate::services::Service;
+use crate::statistics::median;
 
 const RUN: &str = "soak";
 const WORKERS: usize = 64;
@@ -99,12 +100,6 @@ async fn scrape(address: &str) -> Result<()> {
     let response = get(address, "/metrics").await?;
     ensure!(response.contains("gossip_raft_term"), "the response has no metrics");
     Ok(())
-}
-
-fn median(samples: &[u64]) -> u64 {
-    let mut sorted = samples.to_vec();
-    sorted.sort_unstable();
-    sorted[sorted.len() / 2]
 }
 
 /// The first third is the warm-up. Medians ignore the rise and fall between snapshots.

@@ -10,6 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use crate::processes::sibling;
+use crate::statistics::median;
 
 const ITEMS: usize = 100_000;
 const BATCHES: [usize; 2] = [64, 1];
@@ -42,7 +43,8 @@ pub(super) fn print(endpoints: &str, folder: &Path) -> Result<()> {
             rounds.push([run(batch, &[&format!("python-{batch}-{round}"), "results"])?, run(batch, &[])?]);
         }
         for (part, label) in ["the whole program", "import to results"].into_iter().enumerate() {
-            let [ours, theirs] = [0, 1].map(|side| median(rounds.iter().map(|round| round[side][part]).collect()));
+            let [ours, theirs] =
+                [0, 1].map(|side| median(&rounds.iter().map(|round| round[side][part]).collect::<Vec<_>>()));
             println!("  {batch:5}  {label:20} {ours:9.3} {theirs:9.3} {:12.2}", ours / theirs);
         }
     }
@@ -57,9 +59,4 @@ fn time(command: &mut Command) -> Result<[f64; 2]> {
     let seconds = started.elapsed().as_secs_f64();
     ensure!(output.status.success(), "the Python program failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok([seconds, String::from_utf8(output.stdout)?.trim().parse()?])
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
