@@ -148,7 +148,7 @@ impl Rng {
     }
 
     /// Returns `true` with a probability of `ppm` parts per million.
-    pub fn chance(&mut self, ppm: u32) -> bool {
+    pub fn chance_ppm(&mut self, ppm: u32) -> bool {
         ppm > 0 && self.below(1_000_000) < u64::from(ppm)
     }
 

@@ -206,7 +206,7 @@ impl Options {
     /// Derives the settings from `seed` and `level`. `nodes` overrides the number of nodes.
     pub fn draw(seed: u64, level: Level, length: Length, nodes: Option<usize>) -> Self {
         let mut rng = Rng::stream(seed, Subject::Options);
-        let drawn = if rng.chance(400_000) { 5 } else { 3 };
+        let drawn = if rng.chance_ppm(400_000) { 5 } else { 3 };
         let faults = draw_faults(&mut rng, seed, level);
         let intensity = if level == Level::AllFaults { 4 } else { 1 };
         let (workers, steps, fault_phase) = match length {
@@ -230,7 +230,7 @@ impl Options {
             // A short run has too few gossip rounds to test anything, so skip gossip there.
             gossip: length != Length::Short,
             gossip_push: true,
-            mute: length != Length::Short && Rng::stream(seed, Subject::Mute).chance(300_000),
+            mute: length != Length::Short && Rng::stream(seed, Subject::Mute).chance_ppm(300_000),
             eviction: draw_eviction(seed, length),
             scan: false,
             liveness: false,
@@ -266,7 +266,7 @@ impl Options {
 
     /// A clock's initial rate: exact, within the drift margin, or beyond it.
     pub fn draw_rate(&self, rng: &mut Rng, kind: Fault) -> u64 {
-        if self.faults.has(Fault::WildRate) && rng.chance(300_000) {
+        if self.faults.has(Fault::WildRate) && rng.chance_ppm(300_000) {
             return wild_rate(rng);
         }
         if self.faults.has(kind) { sane_rate(rng) } else { TRUE_RATE }
@@ -281,7 +281,7 @@ pub fn sane_rate(rng: &mut Rng) -> u64 {
 /// A rate beyond the drift margin. History checkers see this rate, and then allow two workers to rely on the same lease at once.
 pub fn wild_rate(rng: &mut Rng) -> u64 {
     const BEYOND: u64 = DRIFT_MARGIN + 1;
-    if rng.chance(500_000) {
+    if rng.chance_ppm(500_000) {
         rng.within(TRUE_RATE / 2, TRUE_RATE - BEYOND)
     } else {
         rng.within(TRUE_RATE + BEYOND, TRUE_RATE * 2)
@@ -301,7 +301,7 @@ pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
 fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     let mut rng = Rng::stream(seed, Subject::EvictionBy);
     let kinds = [EvictionBy::Recorded, EvictionBy::Number, EvictionBy::Bytes];
-    if length == Length::Short || !rng.chance(300_000) {
+    if length == Length::Short || !rng.chance_ppm(300_000) {
         return None;
     }
     Some(kinds[rng.weighted(&[40, 40, 20])])
@@ -310,7 +310,7 @@ fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
 /// An upgrade kills nodes, so fault level 1 has no upgrades.
 fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
     let quiet = level == Level::NoFaults || length == Length::Short;
-    let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance(300_000);
+    let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance_ppm(300_000);
     if upgraded { Builds::Upgraded } else { Builds::New }
 }
 
@@ -323,7 +323,7 @@ const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     let all = level.faults();
     // Clocks beyond the margin disable the check for overlapping leases, so most seeds omit them.
-    let omits_wild_rate = level != Level::Swarm && rng.chance(750_000);
+    let omits_wild_rate = level != Level::Swarm && rng.chance_ppm(750_000);
     let all = if omits_wild_rate { all.without(Fault::WildRate) } else { all };
     if level != Level::Swarm {
         return all;
@@ -334,8 +334,8 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     let mut separate = Rng::stream(seed, Subject::SwarmDelays);
     let exists = |fault: &Fault| match fault {
         Fault::SetBackDisk => true,
-        _ if Fault::INDEPENDENT.contains(fault) => separate.chance(share),
-        _ => rng.chance(share),
+        _ if Fault::INDEPENDENT.contains(fault) => separate.chance_ppm(share),
+        _ => rng.chance_ppm(share),
     };
     all.iter().filter(exists).fold(FaultSet::NONE, FaultSet::with)
 }
@@ -357,7 +357,7 @@ fn draw_net(rng: &mut Rng, faults: FaultSet, intensity: u32) -> NetOptions {
 
 /// Most seeds have fast disks. The others have slow ones, on which writes queue up.
 fn draw_disk(rng: &mut Rng) -> DiskOptions {
-    let max = if rng.chance(250_000) { 200 } else { 20 };
+    let max = if rng.chance_ppm(250_000) { 200 } else { 20 };
     DiskOptions { sync: (50 * MICRO, 50 * MICRO + rng.within(1, max) * 100 * MICRO) }
 }
 
@@ -368,7 +368,7 @@ fn draw_group(rng: &mut Rng) -> GroupOptions {
         tick: Config::default().tick.as_nanos() as Nanos,
         snapshot_entries,
         keep_entries: rng.within(0, snapshot_entries / 2),
-        max_in_flight: if rng.chance(100_000) { rng.within(1, 4) as usize } else { 4096 },
-        max_waiters: if rng.chance(100_000) { rng.within(1, 3) as usize } else { 65_536 },
+        max_in_flight: if rng.chance_ppm(100_000) { rng.within(1, 4) as usize } else { 4096 },
+        max_waiters: if rng.chance_ppm(100_000) { rng.within(1, 3) as usize } else { 65_536 },
     }
 }

@@ -66,11 +66,11 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
     let begin = options.fault_phase + 1;
     let mut schedule = Vec::new();
     for _ in 0..(options.nodes - 1) / 2 {
-        let target = if rng.chance(600_000) { Target::Leader } else { Target::Node(rng.index(options.nodes)) };
-        let at = begin + if rng.chance(500_000) { 0 } else { rng.within(0, LIVENESS_LOAD / 3) };
+        let target = if rng.chance_ppm(600_000) { Target::Leader } else { Target::Node(rng.index(options.nodes)) };
+        let at = begin + if rng.chance_ppm(500_000) { 0 } else { rng.within(0, LIVENESS_LOAD / 3) };
         let trigger =
-            (rng.chance(400_000) && options.faults.has(Fault::Triggered)).then(|| Trigger::draw_step(&mut rng));
-        let end = if rng.chance(500_000) { End::Sender } else { End::Receiver };
+            (rng.chance_ppm(400_000) && options.faults.has(Fault::Triggered)).then(|| Trigger::draw_step(&mut rng));
+        let end = if rng.chance_ppm(500_000) { End::Sender } else { End::Receiver };
         for _ in 0..rng.within(1, 2) {
             let (fault, failure) = draw_failure(&mut rng);
             let action = trigger.map_or(Action::Permanent(target, failure), |trigger| {
@@ -102,7 +102,7 @@ fn cause(trigger: Trigger, node: usize) -> Option<(Fault, Action)> {
 fn draw_failure(rng: &mut Rng) -> (Fault, Failure) {
     const ALL: u32 = u32::MAX;
     let some = rng.bits() as u32;
-    let peers = if rng.chance(500_000) { ALL } else { some };
+    let peers = if rng.chance_ppm(500_000) { ALL } else { some };
     match rng.weighted(&[2, 2, 3, 3, 1, 2, 2, 3, 4]) {
         0 => (Fault::Crash, Failure::Crash),
         1 => (Fault::PauseNode, Failure::Pause),

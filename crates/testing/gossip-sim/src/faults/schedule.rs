@@ -144,7 +144,7 @@ fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::MissedMembership);
     let lasts = rng.within(1_500, 4_000) * MILLI;
     let is_enabled = options.faults.has(fault) && options.faults.has(Fault::Membership);
-    if !is_enabled || lasts >= options.fault_phase || !rng.chance(300_000) {
+    if !is_enabled || lasts >= options.fault_phase || !rng.chance_ppm(300_000) {
         return Vec::new();
     }
     // Start early, while the workers are busiest, so that the leader compacts its log during the partition.
@@ -162,7 +162,7 @@ fn draw_missed_membership(options: &Options) -> Vec<Planned> {
 /// disk.
 fn draw_set_backs(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::SetBack);
-    if !options.faults.has(Fault::SetBackDisk) || options.builds != Builds::New || !rng.chance(300_000) {
+    if !options.faults.has(Fault::SetBackDisk) || options.builds != Builds::New || !rng.chance_ppm(300_000) {
         return Vec::new();
     }
     vec![Planned {
@@ -182,7 +182,7 @@ fn draw_mixed(options: &Options) -> Vec<Planned> {
         return schedule;
     }
     // In most seeds, the cluster has time to elect a leader before the first fault.
-    let mut at = if rng.chance(800_000) { SECOND / 2 } else { 0 };
+    let mut at = if rng.chance_ppm(800_000) { SECOND / 2 } else { 0 };
     loop {
         at += rng.within(0, 2 * options.fault_gap);
         if at >= options.fault_phase {
@@ -217,13 +217,13 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
     let n = options.nodes;
     let node = rng.index(n);
     let worker = rng.index(options.workers);
-    let target = if rng.chance(400_000) { Target::Leader } else { Target::Node(node) };
+    let target = if rng.chance_ppm(400_000) { Target::Leader } else { Target::Node(node) };
     match fault {
         Fault::PartitionHalves => Action::Cut(both_ways(&draw_sides(rng, n, n / 2))),
         Fault::PartitionNode => Action::Cut(both_ways(&draw_sides(rng, n, 1))),
         Fault::PartitionOneWay => {
             let minority = rng.within(1, n as u64 / 2) as usize;
-            Action::Cut(one_way(&draw_sides(rng, n, minority), rng.chance(500_000)))
+            Action::Cut(one_way(&draw_sides(rng, n, minority), rng.chance_ppm(500_000)))
         }
         Fault::PartitionBridge => Action::Cut(bridge(rng, n)),
         Fault::SlowLink => {
@@ -237,11 +237,11 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
         Fault::FlippedBit => Action::FlipBit(target),
         Fault::WallJump => {
             let by = rng.within(SECOND, 600 * SECOND) as i64;
-            Action::JumpWall(target, if rng.chance(500_000) { by } else { -by })
+            Action::JumpWall(target, if rng.chance_ppm(500_000) { by } else { -by })
         }
         Fault::WorkerRate => Action::WorkerRate(worker, sane_rate(rng)),
         Fault::NodeRate => Action::Rate(target, sane_rate(rng)),
-        Fault::WildRate if rng.chance(500_000) => Action::WorkerRate(worker, wild_rate(rng)),
+        Fault::WildRate if rng.chance_ppm(500_000) => Action::WorkerRate(worker, wild_rate(rng)),
         Fault::WildRate => Action::Rate(target, wild_rate(rng)),
         Fault::Crash => Action::Kill { target, after: None },
         Fault::CrashBetween => Action::Kill { target, after: Some(rng.within(0, 12) as u32) },

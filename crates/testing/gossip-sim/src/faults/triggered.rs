@@ -167,7 +167,7 @@ impl Triggered {
 pub(super) fn draw(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::Triggered);
     let mut schedule = Vec::new();
-    if !options.faults.has(Fault::Triggered) || !rng.chance(500_000) {
+    if !options.faults.has(Fault::Triggered) || !rng.chance_ppm(500_000) {
         return schedule;
     }
     // Each seed enables only a few triggers.
@@ -204,11 +204,11 @@ fn draw_group(rng: &mut Rng, options: &Options, trigger: Trigger, at: Nanos) -> 
             // A held link should delay the response to the trigger. A process should also have time to handle the trigger
             // first.
             let at_once = if fault == Fault::HoldLink { 800_000 } else { 250_000 };
-            let delay = if rng.chance(at_once) { 0 } else { rng.duration(MILLI, 8) };
+            let delay = if rng.chance_ppm(at_once) { 0 } else { rng.duration(MILLI, 8) };
             // Most pauses should last longer than an election and a client's timeout.
             let lasts =
                 if effect == Effect::Pause { rng.duration(300 * MILLI, 3) } else { rng.duration(50 * MILLI, 5) };
-            if rng.chance(ppm) && options.faults.has(fault) {
+            if rng.chance_ppm(ppm) && options.faults.has(fault) {
                 let action = Action::Triggered(Triggered { trigger, delay, end, effect });
                 schedule.push(Planned { at, lasts, fault, action });
             }

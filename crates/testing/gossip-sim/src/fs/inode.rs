@@ -57,7 +57,7 @@ impl Inode {
             Inode::Directory(directory) => {
                 let mut numbers = 0..;
                 let reordered = fault == Some(Fault::ReorderedTail);
-                directory.keep(|| numbers.next() < Some(first_lost) || (reordered && rng.chance(500_000)));
+                directory.keep(|| numbers.next() < Some(first_lost) || (reordered && rng.chance_ppm(500_000)));
                 directory.entries = directory.durable.clone();
             }
             Inode::File(file) => file.lose_power(first_lost, fault, rng),
@@ -97,7 +97,7 @@ impl Inode {
 
 fn corrupt(bytes: &mut Vec<u8>, rng: &mut Rng) {
     let at = rng.index(bytes.len());
-    if rng.chance(200_000) {
+    if rng.chance_ppm(200_000) {
         bytes.truncate(at);
     } else if let Some(byte) = bytes.get_mut(at) {
         *byte ^= 1 << rng.below(8);
@@ -186,7 +186,7 @@ impl RegularFile {
                 }
                 (FileChange::Write(offset, bytes), Some(Fault::ReorderedTail)) => {
                     for (at, sector) in (*offset..).step_by(SECTOR).zip(bytes.chunks(SECTOR)) {
-                        if rng.chance(700_000) {
+                        if rng.chance_ppm(700_000) {
                             write(&mut self.durable, at, sector);
                         }
                     }

@@ -24,7 +24,7 @@ pub(super) enum Kind {
 }
 
 pub(super) fn percent(rng: &mut Rng, percent: u32) -> bool {
-    rng.chance(percent * 10_000)
+    rng.chance_ppm(percent * 10_000)
 }
 
 /// The value, or one of its two neighbors.

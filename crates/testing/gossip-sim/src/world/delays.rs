@@ -132,7 +132,7 @@ impl World {
     /// Delivers a burst of the messages that fault `number` holds back. Returns whether the fault has ended; otherwise another
     /// burst follows.
     pub(super) fn release_burst(&mut self, number: usize, links: &[Link]) -> bool {
-        let last = self.delays.rng.chance(500_000);
+        let last = self.delays.rng.chance_ppm(500_000);
         for &(from, to) in links {
             let Some(link) = self.delays.held.get_mut(&(from, to)) else { continue };
             link.faults -= u32::from(last);
@@ -178,7 +178,7 @@ impl World {
         node: usize,
         backlog: Vec<Input<CheckedStateMachine>>,
     ) -> Vec<Vec<Input<CheckedStateMachine>>> {
-        if !self.options.faults.has(Fault::ResumeBacklog) || self.delays.rng.chance(250_000) {
+        if !self.options.faults.has(Fault::ResumeBacklog) || self.delays.rng.chance_ppm(250_000) {
             return vec![backlog];
         }
         let mut by_source: BTreeMap<Source, Vec<_>> = BTreeMap::new();
@@ -186,13 +186,13 @@ impl World {
         let requests = by_source.remove(&Source::Clients);
         let mut batches: Vec<_> = by_source.into_values().collect();
         if let Some(process) = &mut self.machines[node].process
-            && self.delays.rng.chance(700_000)
+            && self.delays.rng.chance_ppm(700_000)
         {
             batches.push(process.received.drain(..).map(|message| Input::Message(Box::new(message))).collect());
         }
         self.delays.rng.shuffle(&mut batches);
         // Prefer handling client requests first: bugs are most likely before the node has caught up on peer messages.
-        let position = if self.delays.rng.chance(700_000) { 0 } else { self.delays.rng.index(batches.len() + 1) };
+        let position = if self.delays.rng.chance_ppm(700_000) { 0 } else { self.delays.rng.index(batches.len() + 1) };
         batches.splice(position..position, requests);
         if batches.len() > 1 {
             self.reach.fault(Fault::ResumeBacklog);

@@ -234,7 +234,7 @@ impl Disk {
             // The storage thread may already have started a batch that the core does not know about.
             let batch = if store.syncing.is_empty() { store.waiting } else { store.syncing };
             if !batch.is_empty() {
-                let operations = if self.rng.chance(700_000) { self.rng.below(3) } else { self.rng.below(16) };
+                let operations = if self.rng.chance_ppm(700_000) { self.rng.below(3) } else { self.rng.below(16) };
                 self.fs.fail_after(operations, Failure::Crash);
                 // The write fails unless it finishes before the injected crash.
                 let _ = store.disk.write(&batch);

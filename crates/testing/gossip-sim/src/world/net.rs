@@ -72,7 +72,7 @@ impl Net {
             link.cuts.iter().for_each(|&fault| reach.fault(fault));
             return Delivery { first: None, copy: None };
         }
-        if link.rng.chance(options.loss) {
+        if link.rng.chance_ppm(options.loss) {
             reach.fault(Fault::Loss);
             return Delivery { first: None, copy: None };
         }
@@ -80,14 +80,14 @@ impl Net {
         if link.slowness > 1 {
             reach.fault(Fault::SlowLink);
         }
-        if link.rng.chance(options.reorder) {
+        if link.rng.chance_ppm(options.reorder) {
             reach.fault(Fault::Reorder);
             delay += link.rng.within(1, 30) * options.delay.1;
         } else {
             link.latest = link.latest.max(now + delay);
             delay = link.latest - now;
         }
-        let copy = link.rng.chance(options.duplicate).then(|| delay + link.rng.within(0, 20 * options.delay.1));
+        let copy = link.rng.chance_ppm(options.duplicate).then(|| delay + link.rng.within(0, 20 * options.delay.1));
         if copy.is_some() {
             reach.fault(Fault::Duplicate);
         }
@@ -103,7 +103,7 @@ impl Net {
             return None;
         }
         let rng = &mut self.worker_rng[client];
-        if rng.chance(options.lost_answer) {
+        if rng.chance_ppm(options.lost_answer) {
             reach.fault(Fault::LostAnswer);
             return None;
         }

@@ -35,7 +35,7 @@ impl World {
         let mut places: Vec<usize> = (0..self.machines.len()).collect();
         rng.shuffle(&mut places);
         let mut steps: Vec<(usize, ClusterLevel)> = places.iter().map(|&place| (place, ClusterLevel::NEWEST)).collect();
-        if rng.chance(500_000) {
+        if rng.chance_ppm(500_000) {
             // The cluster level cannot rise while the other nodes run the old build, so a rollback is possible.
             steps.insert(1, (places[0], ClusterLevel::default()));
             steps.push((places[0], ClusterLevel::NEWEST));

@@ -116,7 +116,7 @@ impl World {
         for (index, token) in process.group.retries() {
             if index > self.waits.last_retry {
                 self.waits.last_retry = index;
-                if self.waits.rng.chance(CANCELS) {
+                if self.waits.rng.chance_ppm(CANCELS) {
                     self.reach.fault(Fault::CancelRetry);
                     self.trace
                         .line(self.queue.now(), || format!("the caller of entry {index} at n{} cancels", place + 1));

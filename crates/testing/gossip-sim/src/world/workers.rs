@@ -336,11 +336,11 @@ impl World {
         call.tries += 1;
         let wait = if let Request::Submit { wait, .. } = &call.ask { *wait } else { 0 };
         // Some clients time out before their requested wait is over.
-        let times_out_early = wait > 0 && worker.rng.chance(100_000);
+        let times_out_early = wait > 0 && worker.rng.chance_ppm(100_000);
         let timeout = if times_out_early { wait / 2 } else { wait + worker.rng.within(300, 900) * MILLI };
         let asked = call.asked;
         let ask = call.ask.clone();
-        let doubled = matches!(ask, Request::Submit { .. }) && worker.rng.chance(20_000);
+        let doubled = matches!(ask, Request::Submit { .. }) && worker.rng.chance_ppm(20_000);
         if doubled {
             // No caller waits for the duplicate. It may arrive much later, and take effect if the original did not.
             call.indefinite = true;
@@ -384,7 +384,7 @@ impl World {
         let worker = &mut self.workers[place];
         let Some(call) = &mut worker.call else { return };
         call.indefinite |= !failure.definite;
-        if !failure.elsewhere || call.tries >= TRIES || worker.rng.chance(50_000) {
+        if !failure.elsewhere || call.tries >= TRIES || worker.rng.chance_ppm(50_000) {
             return self.give_up_call(place, failure);
         }
         if !call.pinned {

@@ -23,7 +23,7 @@ impl World {
         let now = self.queue.now();
         let worker = &mut self.workers[place];
         if let Some(command) = worker.intents.pop_front() {
-            let wait = if worker.rng.chance(200_000) { 50 * MILLI } else { 0 };
+            let wait = if worker.rng.chance_ppm(200_000) { 50 * MILLI } else { 0 };
             return Some(Draft::submit(command, wait));
         }
         if worker.scanner.is_some() {
@@ -36,7 +36,7 @@ impl World {
             return Some(draft);
         }
         if let Some(node) = self.about_to_resume()
-            && self.workers[place].rng.chance(500_000)
+            && self.workers[place].rng.chance_ppm(500_000)
         {
             let (run, shard) = self.workers[place].rng.pick(&self.directory.shards).cloned()?;
             return Some(Draft::query(ask_of(Query::Shard { run, shard }), false, node));
@@ -45,12 +45,12 @@ impl World {
         if std::mem::take(&mut worker.late_write) {
             return self.zombie_write(place);
         }
-        if worker.held.is_empty() || worker.rng.chance(200_000) && worker.held.len() < MAX_LEASES {
+        if worker.held.is_empty() || worker.rng.chance_ppm(200_000) && worker.held.len() < MAX_LEASES {
             return self.without_lease(place);
         }
         let at = worker.rng.index(worker.held.len());
         let lease = worker.held[at].clone();
-        if worker.rng.chance(40_000) {
+        if worker.rng.chance_ppm(40_000) {
             // The worker sleeps past its lease deadline, and then writes anyway.
             let late = worker.clock.when(lease.believed_until, now).unwrap_or(now) - now + 30 * MILLI;
             if late < self.options.fault_phase {
@@ -68,7 +68,7 @@ impl World {
     fn maybe_unchecked(&mut self, place: usize, command: Command, wait: Nanos) -> Draft {
         let mut draft = Draft::submit(command, wait);
         if let Request::Submit { unchecked, .. } = &mut draft.ask {
-            *unchecked = self.workers[place].rng.chance(300_000);
+            *unchecked = self.workers[place].rng.chance_ppm(300_000);
         }
         draft
     }
@@ -79,7 +79,7 @@ impl World {
         let run = worker.rng.pick(&self.directory.runs)?.clone();
         let target = worker.rng.pick(&self.directory.shards).cloned();
         let lease_ms = worker.rng.within(self.options.lease_ms.0, self.options.lease_ms.1);
-        let wait = if worker.rng.chance(350_000) { worker.rng.within(20, 1_500) * MILLI } else { 0 };
+        let wait = if worker.rng.chance_ppm(350_000) { worker.rng.within(20, 1_500) * MILLI } else { 0 };
         let name = worker.name.clone();
         let acquire = |shard| Op::Acquire { shard, worker: name.clone(), lease_ms };
         match worker.rng.weighted(&[26, 30, 12, 6, 4, 5, 10, 4, 6, 3, 3, 3, 1]) {
@@ -106,7 +106,7 @@ impl World {
             }
             7 => {
                 // The shard's run may be a temporary run, or already deleted.
-                let other = target.filter(|_| worker.rng.chance(400_000)).map(|(run, _)| run);
+                let other = target.filter(|_| worker.rng.chance_ppm(400_000)).map(|(run, _)| run);
                 Some(self.read(place, Query::Run { run: other.unwrap_or(run) }))
             }
             8 => {
@@ -140,11 +140,11 @@ impl World {
     /// Ends a run that workers are using. This is rare, because otherwise they would run out of work.
     fn end_run(&mut self, place: usize, run: &RunId) -> Option<Draft> {
         let worker = &mut self.workers[place];
-        if !worker.rng.chance(200_000) {
+        if !worker.rng.chance_ppm(200_000) {
             return None;
         }
         let reason = "ended by the operator".to_owned();
-        let op = if worker.rng.chance(500_000) { Op::FailRun { reason } } else { Op::CancelRun { reason } };
+        let op = if worker.rng.chance_ppm(500_000) { Op::FailRun { reason } } else { Op::CancelRun { reason } };
         let command = worker.command(run, op);
         Some(Draft::submit(command, 0))
     }
@@ -152,7 +152,7 @@ impl World {
     fn read(&mut self, place: usize, query: Query) -> Draft {
         let nodes = self.machines.len();
         let worker = &mut self.workers[place];
-        let stale = worker.rng.chance(300_000);
+        let stale = worker.rng.chance_ppm(300_000);
         let again = worker.stale.map(|(node, _)| node).filter(|_| !stale);
         let at = again.unwrap_or_else(|| worker.rng.index(nodes));
         Draft::query(ask_of(query), stale, at)
@@ -187,7 +187,7 @@ impl Worker {
             0 => Op::Checkpoint { lease, cursor: self.next_cursor(held) },
             1 => Op::Renew { lease, lease_ms },
             2 => {
-                let cursor = self.rng.chance(600_000).then(|| self.next_cursor(held));
+                let cursor = self.rng.chance_ppm(600_000).then(|| self.next_cursor(held));
                 Op::Complete { lease, cursor }
             }
             3 => Op::Release { lease },
@@ -228,7 +228,7 @@ impl Worker {
     fn next_cursor(&mut self, held: &Lease) -> Cursor {
         let (from, end) = self.rest(held);
         let left = u64::from(end.saturating_sub(from));
-        let step = if self.rng.chance(700_000) { left / 16 } else { left };
+        let step = if self.rng.chance_ppm(700_000) { left / 16 } else { left };
         let at = from + self.rng.below(step.max(1)) as u32;
         Cursor { key: key(at), token: vec![at as u8] }
     }
@@ -277,7 +277,7 @@ impl Worker {
         let Sent { mut command, .. } = self.fresh(after, true)?;
         match &mut command.op {
             Op::Acquire { lease_ms, .. } | Op::Claim { lease_ms, .. } | Op::Renew { lease_ms, .. } => *lease_ms += 1,
-            Op::Checkpoint { cursor, .. } if self.rng.chance(500_000) => {
+            Op::Checkpoint { cursor, .. } if self.rng.chance_ppm(500_000) => {
                 cursor.key = [&cursor.key[..], &[1]].concat().into();
             }
             Op::Checkpoint { cursor, .. } => cursor.token.push(7),
@@ -295,7 +295,7 @@ impl Worker {
     fn malformed(&mut self, shard: ShardId) -> Op {
         let worker = self.name.clone();
         let lease = LeaseRef { shard: shard.clone(), worker: worker.clone(), fence: Fence(0) };
-        let over = usize::from(!self.rng.chance(250_000));
+        let over = usize::from(!self.rng.chance_ppm(250_000));
         let long = |most: usize| vec![b'k'; most + over];
         let cursor =
             |key: Vec<u8>, token| Op::Checkpoint { lease: lease.clone(), cursor: Cursor { key: key.into(), token } };
@@ -311,7 +311,7 @@ impl Worker {
             8 => Op::SplitResidual { lease, at: if over == 0 { Box::default() } else { long(MAX_KEY).into() } },
             9 => {
                 let keys = (0..MAX_CHILDREN - 1 + over).map(|n| key(n as u32 + 1));
-                Op::SplitReplace { lease, cuts: if self.rng.chance(300_000) { Vec::new() } else { keys.collect() } }
+                Op::SplitReplace { lease, cuts: if self.rng.chance_ppm(300_000) { Vec::new() } else { keys.collect() } }
             }
             10 => Op::CreateRun { metadata: long(MAX_METADATA) },
             _ => Op::RegisterShards { shards: script::invalid_roots(&mut self.rng), start: false },

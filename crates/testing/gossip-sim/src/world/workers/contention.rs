@@ -53,7 +53,7 @@ impl World {
         let lease_ms = rng.duration(1_000, 4);
         let wait = rng.duration(SECOND, 4);
         let shard = rng.pick(&shards())?.shard.clone();
-        let stays_away = held.is_some() && rng.chance(300_000);
+        let stays_away = held.is_some() && rng.chance_ppm(300_000);
         worker.rest = Some(if stays_away { rng.duration(3 * SECOND, 1) } else { rng.duration(10 * MILLI, 7) });
         let (op, wait) = match (held, rng.below(10)) {
             (_, 0) => {

@@ -151,7 +151,7 @@ impl Worker {
                 Op::Checkpoint { lease, cursor }
             }
             (EvictionBy::Bytes, _) => Op::Release { lease },
-            _ if self.rng.chance(250_000) => Op::Renew { lease, lease_ms: LEASE_MS },
+            _ if self.rng.chance_ppm(250_000) => Op::Renew { lease, lease_ms: LEASE_MS },
             _ => Op::Checkpoint { lease, cursor: next },
         }
     }

@@ -21,14 +21,14 @@ const LIMITS: [Option<u32>; 8] = [None, None, Some(0), Some(1), Some(1), Some(2)
 
 impl World {
     fn uses_limits(&self) -> bool {
-        self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Limits).chance(SEEDS)
+        self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Limits).chance_ppm(SEEDS)
     }
 
     /// Sometimes replaces a worker's step with an operator's request.
     pub(super) fn operator_request(&mut self, place: usize) -> Option<Draft> {
         let uses_limits = self.uses_limits();
         let worker = &mut self.workers[place];
-        if !uses_limits || !worker.rng.chance(STEPS) {
+        if !uses_limits || !worker.rng.chance_ppm(STEPS) {
             return None;
         }
         let (run, op) = match worker.rng.weighted(&[5, 1, 1, 5]) {

@@ -96,22 +96,22 @@ impl World {
     /// Sometimes replaces a worker's step with a request in this tenant.
     pub(super) fn pool_request(&mut self, place: usize) -> Option<Draft> {
         let is_enabled =
-            self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Pools).chance(SEEDS);
+            self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Pools).chance_ppm(SEEDS);
         let worker = &mut self.workers[place];
-        if !is_enabled || !worker.rng.chance(STEPS) {
+        if !is_enabled || !worker.rng.chance_ppm(STEPS) {
             return None;
         }
         let lease_ms = worker.rng.within(100, 800);
-        let write = if worker.rng.chance(400_000) { worker.write_in_pool_tenant(lease_ms) } else { None };
+        let write = if worker.rng.chance_ppm(400_000) { worker.write_in_pool_tenant(lease_ms) } else { None };
         let (run, op) = match write {
             Some(write) => write,
-            None if worker.rng.chance(300_000) => {
+            None if worker.rng.chance_ppm(300_000) => {
                 let (name, waited_ms) = (name(&mut worker.rng), worker.rng.below(2) * 500);
                 (run(RunId::LOCKS), Op::Lock { name, worker: worker.name.clone(), lease_ms, waited_ms })
             }
             None => (run("pool"), worker.pool_op(lease_ms)),
         };
-        let waits = matches!(op, Op::Lock { .. } | Op::Claim { .. }) && worker.rng.chance(600_000);
+        let waits = matches!(op, Op::Lock { .. } | Op::Claim { .. }) && worker.rng.chance_ppm(600_000);
         let wait = if waits { worker.rng.within(50, 600) * MILLI } else { 0 };
         let tenant = TenantId::parse("tenant", TENANT).expect("a valid name");
         Some(Draft::submit(Command { tenant, run, op_id: worker.op_id(), op }, wait))

@@ -112,7 +112,7 @@ impl World {
         let has_faults = !is_finishing && self.options.faults.has(Fault::LostTail);
         let worker = &mut self.workers[place];
         worker.rest = Some(worker.rng.within(0, longest));
-        let [crashes, loses_power, fails] = [(); 3].map(|()| has_faults && worker.rng.chance(FAULT_PPM));
+        let [crashes, loses_power, fails] = [(); 3].map(|()| has_faults && worker.rng.chance_ppm(FAULT_PPM));
         if crashes {
             scanner = Scanner::default();
         }

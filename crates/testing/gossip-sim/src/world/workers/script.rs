@@ -33,7 +33,7 @@ pub(super) fn creation(options: &Options, place: usize, rng: &mut Rng) -> VecDeq
 
 /// The operations that register these shards and start the run, in one call or in several.
 pub(super) fn registration(rng: &mut Rng, mut shards: Vec<ShardSpec>) -> Vec<Op> {
-    if !rng.chance(300_000) {
+    if !rng.chance_ppm(300_000) {
         return vec![Op::RegisterShards { shards, start: true }];
     }
     let second = shards.split_off(shards.len().div_ceil(2));
@@ -48,7 +48,7 @@ pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
         if place == 0 || place == count { Box::default() } else { key((place * (1 << 24) / count) as u32) }
     };
     let all = (0..count).map(|place| spec(&format!("{run}-{place}"), Range::new(cut(place), cut(place + 1))));
-    let kept: Vec<ShardSpec> = all.filter(|_| count < 3 || !rng.chance(100_000)).collect();
+    let kept: Vec<ShardSpec> = all.filter(|_| count < 3 || !rng.chance_ppm(100_000)).collect();
     if kept.is_empty() { vec![spec(&format!("{run}-0"), Range::new([], []))] } else { kept }
 }
 
@@ -90,7 +90,7 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
         acquire("a"),
         Op::CompleteRun,
         Op::Unpark { shard: ShardId::parse("shard", &name("b")).expect("a valid name") },
-        if rng.chance(500_000) {
+        if rng.chance_ppm(500_000) {
             Op::FailRun { reason: "enough".into() }
         } else {
             Op::CancelRun { reason: "enough".into() }
@@ -100,7 +100,7 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
         acquire("b"),
     ];
     let mut commands: VecDeque<Command> = ops.into_iter().map(|op| command(rng, &run, op)).collect();
-    if rng.chance(300_000) {
+    if rng.chance_ppm(300_000) {
         commands.truncate(rng.within(3, 15) as usize);
     }
     // Some commands are sent twice in a row.

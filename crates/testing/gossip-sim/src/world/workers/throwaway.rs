@@ -34,7 +34,7 @@ pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Co
     let mut ops = vec![Op::CreateRun { metadata: Vec::new() }];
     ops.extend(registration(rng, shards.clone()));
     let creation = ops.len();
-    if rng.chance(500_000) {
+    if rng.chance_ppm(500_000) {
         ops.push(Op::DeleteRun);
     }
     match rng.below(4) {
@@ -47,11 +47,11 @@ pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Co
         _ => ops.push(Op::CancelRun { reason: reason() }),
     }
     ops.push(Op::DeleteRun);
-    if rng.chance(300_000) {
+    if rng.chance_ppm(300_000) {
         ops.extend([acquire(0), Op::DeleteRun]);
     }
     let mut life: VecDeque<Command> = ops.into_iter().map(|op| command(rng, run, op)).collect();
-    if rng.chance(300_000) {
+    if rng.chance_ppm(300_000) {
         // Repeat one command after its response.
         let at = rng.index(creation);
         life.insert(at + 1, life[at].clone());

@@ -73,8 +73,8 @@ async fn scan(committer: Rc<Committer>, lease: Rc<SimLease>, mut rng: Rng, misor
         }
         // The file may have changed since another worker scanned it.
         let item = Item { bytes: rng.below(1_000), ..Item::new(file_key(file)) };
-        if writer.push(item, rng.chance(330_000)).await? {
-            if file < FILES && rng.chance(300_000) {
+        if writer.push(item, rng.chance_ppm(330_000)).await? {
+            if file < FILES && rng.chance_ppm(300_000) {
                 let cut = rng.within(u64::from(file) + 1, u64::from(FILES)) as u32;
                 writer.split(&mut remaining, file_key(cut)).await?;
             }
