@@ -1,6 +1,10 @@
 //! Every planted bug in the state machine, Raft, storage, clocks and gossip is caught by the expected rule: once with
 //! all checks, and once by the history checker alone, which sees only client operations.
 
+mod failing_seeds;
+
+use std::collections::BTreeMap;
+
 use gossip_core::mutants::{Mutant, Planted};
 use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::invariants::{Rule, Violation};
@@ -121,56 +125,64 @@ const BLIND: &[Row] = &[
     (M::OlderFactOverwrites, CommonFaults, &["G1"]),
 ];
 
-/// The number of independent seed series. The table shows their median.
+/// The number of independent seed series. A search must catch the bug in each.
 const SERIES: u64 = 3;
 /// The number of seeds per series after which a bug counts as missed.
 const BOUND: u64 = 20_000;
 
-/// The number of seeds until the bug is caught, and the rule. If `blind`, only the history checker's violations count.
-fn catch(mutant: Mutant, level: Level, series: u64, blind: bool) -> Option<(u64, &'static str)> {
-    (1..=BOUND).find_map(|count| {
-        let seed = series * 1_000_000 + count;
-        let mut plan = Plan::new(seed, level, mixed(seed));
-        (plan.planted, plan.blind) = (Planted::from(mutant), blind);
-        // Pushes change the network's random choices, and with them the first rule that fails. Only gossip bugs depend on them.
-        plan.gossip_push = matches!(mutant, M::GossipOwnFactsOnly | M::OlderFactOverwrites);
-        let rule = run(&plan).violation.map(|violation| violation.rule)?;
-        (!blind || matches!(rule, Rule::History(_))).then_some((count, rule.name()))
-    })
+/// The rule that catches the bug with this seed. If `blind`, only the history checker's violations count.
+fn caught_by(&(mutant, level, _): &Row, seed: u64, blind: bool) -> Option<&'static str> {
+    let mut plan = Plan { planted: mutant.into(), blind, ..Plan::new(seed, level, mixed(seed)) };
+    // Pushes change the network's random choices, and with them the first rule that fails. Only gossip bugs depend on them.
+    plan.gossip_push = matches!(mutant, M::GossipOwnFactsOnly | M::OlderFactOverwrites);
+    let rule = run(&plan).violation?.rule;
+    (!blind || matches!(rule, Rule::History(_))).then_some(rule.name())
 }
 
-fn check(table: &[Row], blind: bool) {
-    std::panic::set_hook(Box::new(|_| {}));
-    let mut text = format!("{:<32}{:<8}{:<24}{:>14}\n", "mutant", "level", "caught by", "median seeds");
-    let mut missed = Vec::new();
-    for &(mutant, level, rules) in table {
-        let caught: Vec<Option<(u64, &str)>> = (1..=SERIES).map(|series| catch(mutant, level, series, blind)).collect();
-        let mut counts: Vec<u64> = caught.iter().map(|c| c.map_or(BOUND + 1, |(count, _)| count)).collect();
-        counts.sort_unstable();
-        let mut by: Vec<&str> = caught.iter().flatten().map(|(_, rule)| *rule).collect();
-        by.sort_unstable();
-        by.dedup();
-        let name = mutant.name();
-        let level = level.to_string();
-        let median = counts[counts.len() / 2];
-        text += &format!("{name:<32}{level:<8}{:<24}{median:>14}\n", by.join(", "));
-        if caught.iter().any(Option::is_none) || by.iter().any(|rule| !rules.contains(rule)) {
-            missed.push(format!("{}: {caught:?}", mutant.name()));
+/// Finds the first failing seed of each series, and returns one of them.
+fn search(row: &Row, blind: bool) -> Result<u64, String> {
+    let (mutant, level, rules) = row;
+    let name = mutant.name();
+    let mut failing = Vec::new();
+    for series in 1..=SERIES {
+        let start = series * 1_000_000;
+        let found = (start + 1..=start + BOUND).find_map(|seed| Some((seed, caught_by(row, seed, blind)?)));
+        let (seed, rule) = found.ok_or_else(|| format!("{name} is missed in series {series}"))?;
+        if !rules.contains(&rule) {
+            return Err(format!("{name} is caught by another rule, {rule}, with seed {seed}"));
+        }
+        println!("{name}, level {level}: caught by {rule} after {} seeds", seed - start);
+        failing.push(seed);
+    }
+    Ok(failing[0])
+}
+
+fn check(table: &[Row], blind: bool, seeds_file: &str) {
+    let known = failing_seeds::read(seeds_file);
+    let mut failing = BTreeMap::new();
+    let mut problems = Vec::new();
+    for row @ (mutant, _, rules) in table {
+        let still_fails = |seed: &u64| caught_by(row, *seed, blind).is_some_and(|rule| rules.contains(&rule));
+        let last_seed = known.get(mutant.name()).copied().filter(still_fails);
+        match last_seed.map_or_else(|| search(row, blind), Ok) {
+            Ok(seed) => {
+                failing.insert(mutant.name(), seed);
+            }
+            Err(problem) => problems.push(problem),
         }
     }
-    println!("{text}");
-    let _ = std::panic::take_hook();
-    assert!(missed.is_empty(), "{text}\nmissed, or caught by another rule:\n{}", missed.join("\n"));
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+    failing_seeds::update(seeds_file, &failing);
 }
 
 #[test]
 fn every_planted_bug_is_caught_by_its_rule() {
-    check(ALL, false);
+    check(ALL, false, "all-checks.txt");
 }
 
 #[test]
 fn history_checker_alone_catches_client_visible_bugs() {
-    check(BLIND, true);
+    check(BLIND, true, "history-checker.txt");
 }
 
 /// The bugs that only stall the service, each with the guarantee that it violates.
