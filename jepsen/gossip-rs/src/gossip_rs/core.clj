@@ -8,10 +8,9 @@
    [gossip-rs.nemesis :as nemesis]
    [gossip-rs.nemesis.heal :as heal]
    [gossip-rs.os :as os]
-   [gossip-rs.part :as part]
-   [gossip-rs.part.digest :as digest]
    [gossip-rs.remote :as remote]
    [gossip-rs.schedule :as schedule]
+   [gossip-rs.side-load :as side-load]
    [gossip-rs.workload :as workload]
    [jepsen.generator :as gen]
    [jepsen.tests :as tests]))
@@ -56,10 +55,9 @@
 (defn gossip-test
   "The test map for these `settings`."
   [opts]
-  (let [workload (digest/add-to (workload/build opts) opts)
+  (let [workload (side-load/add-to (workload/build opts) opts)
         faults   (nemesis/package opts)
         client   (client/client opts (:handlers workload))]
-    (part/require-known-keys! (set (keys (part/compose))) workload)
     (merge tests/noop-test
            opts
            {:concurrency (:threads workload)

@@ -30,13 +30,18 @@
 
 ;; Without a lease
 
+(defn acquire-shard
+  "Requests the lease on this shard."
+  [worker shard]
+  (mutation worker :acquire {:shard    shard
+                             :worker   (:name worker)
+                             :lease-ms (:lease-ms worker)}))
+
 (defn acquire
-  "Requests the lease on a particular shard."
+  "Requests the lease on one of the contended shards."
   [worker]
-  (when-let [shard (contended-shard worker)]
-    (mutation worker :acquire {:shard    shard
-                               :worker   (:name worker)
-                               :lease-ms (:lease-ms worker)})))
+  (some->> (contended-shard worker)
+           (acquire-shard worker)))
 
 (defn claim
   "Requests the lease on any free shard."

@@ -2,6 +2,7 @@
   "A workload is composed of parts that run at the same time, each on its own
   threads. A part is a map whose keys are all optional:
 
+    :names            the parts of `gossip-rs.side-load` that it provides, as a set
     :threads          the number of client threads that it needs (default 1)
     :init-generator   runs before the load
     :generator        runs while faults are injected
@@ -46,9 +47,10 @@
          (apply gen/any))))
 
 (def ^:private part-keys
-  (into #{:threads :handlers :checkers :events :setup-node :teardown-node} phases))
+  (into #{:names :threads :handlers :checkers :events :hooks :setup-node :teardown-node}
+        phases))
 
-(defn require-known-keys!
+(defn- require-known-keys!
   "A key that nothing reads, such as :checker, would silently drop a check."
   [known m]
   (when-let [unknown (seq (remove known (keys m)))]
@@ -65,16 +67,22 @@
                         (str/join " " repeated)))
   (into {} maps))
 
+(defn- hooks
+  [part]
+  (cons (select-keys part [:setup-node :teardown-node])
+        (:hooks part)))
+
 (defn compose
-  "Combines parts into a workload, ignoring nil. The result has the keys of a
-  part, except that :hooks lists the parts' node hooks."
+  "Combines parts into a workload, ignoring nil. The result is a part too, in
+  which :hooks lists the parts' node hooks."
   [& parts]
   (let [parts (remove nil? parts)]
     (run! (partial require-known-keys! part-keys) parts)
     (merge (zipmap phases (map (partial phase-generator parts) phases))
-           {:threads  (reduce + (map #(:threads % 1) parts))
+           {:names    (into #{} (mapcat :names) parts)
+            :threads  (reduce + (map #(:threads % 1) parts))
             :handlers (merge-distinct "handlers" (map :handlers parts))
             :checkers (merge-distinct "checkers" (map :checkers parts))
-            :hooks    (map #(select-keys % [:setup-node :teardown-node]) parts)
+            :hooks    (mapcat hooks parts)
             :events   (fn []
                         (into {} (map #(%)) (keep :events parts)))})))

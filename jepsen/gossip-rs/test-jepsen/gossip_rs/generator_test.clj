@@ -5,6 +5,7 @@
    [gossip-rs.checker.findings :as findings]
    [gossip-rs.core :as core]
    [gossip-rs.schedule :as schedule]
+   [gossip-rs.side-load :as side-load]
    [gossip-rs.verify :as verify]
    [gossip-rs.workload :as workload]
    [jepsen.generator.test :as simulated]))
@@ -34,7 +35,7 @@
   ([opts]
    (simulate opts identity))
   ([opts adjust]
-   (let [workload (workload/build opts)]
+   (let [workload (side-load/add-to (workload/build opts) opts)]
      (->> (simulated/simulate (simulated/n+nemesis-context (:threads workload))
                               (core/generator opts workload)
                               (fn [_ op] (adjust (complete op))))
@@ -56,6 +57,7 @@
                (:node value))))
       (is (some #(and (= :read-view (:f %)) (:final? (:value %))) ok))
       (is (some #(= :plant (:f %)) ok) "every workload has a scan")
+      (is (some #(= :split-replace (:f %)) ok) "every workload splits shards")
       (is (< 20 (count op-ids)))
       (is (< 3.0 (/ (time-of history :start) 1e9) 3.2) "the schedule is followed"))))
 
@@ -81,7 +83,7 @@
                       (filter #(and (= :checkpoint (:f %)) (not= :invoke (:type %))))
                       (group-by (comp :op-id :value))
                       vals)]
-    (is (= 4 (count requests)) "each worker keeps retrying its first checkpoint")
+    (is (= 5 (count requests)) "each worker and the side load keep retrying a checkpoint")
     (doseq [tries requests]
       (is (= :ok (:type (last tries))))
       (is (every? :retry? (rest tries)))

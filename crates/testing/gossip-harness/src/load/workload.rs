@@ -14,6 +14,7 @@ mod gossip_convergence;
 mod job_with_failures;
 mod keys;
 mod lease_exclusivity;
+mod lifecycle;
 mod lock;
 mod process_pause;
 mod reads;
@@ -30,6 +31,7 @@ mod worker;
 
 pub use caller::{Caller, Outcome, Start};
 pub use duplicates::Duplicates;
+pub use lifecycle::Lifecycle;
 pub use reads::NodeAddress;
 pub use rotation::{Rotation, run_of};
 pub use session::{Extra, Finish, Mix, Session};
@@ -148,7 +150,7 @@ impl Kind {
     /// The checks that must make at least one comparison. Otherwise the verdict is unknown.
     pub fn required(self) -> Vec<Invariant> {
         use Invariant as I;
-        [&[I::S1, I::S2, I::S4, I::S6, I::S7, I::S8][..], self.workload().required].concat()
+        [&[I::S1, I::S2, I::S3, I::S4, I::S6, I::S7, I::S8][..], self.workload().required].concat()
     }
 
     /// Whether the workload runs real `gossipctl` processes.

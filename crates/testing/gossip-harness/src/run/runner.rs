@@ -23,7 +23,7 @@ use crate::cluster::machine::is_resource_error;
 use crate::cluster::{Cluster, NodeEnded, Plan, Tuning};
 use crate::faults::schedule::{self, Schedule};
 use crate::load::gate::PauseBarrier;
-use crate::load::workload::{Caller, Duplicates, Kind, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
+use crate::load::workload::{Caller, Duplicates, Kind, Lifecycle, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
 use crate::record::recorder::Recorder;
 use crate::record::result::RunResult;
 use crate::record::store::Folder;
@@ -258,6 +258,12 @@ impl Run {
         (0..CLOSERS).map(closer).collect()
     }
 
+    fn lifecycle(&self, shared: &Shared) -> Result<Lifecycle> {
+        let lease = Duration::from_millis(self.spec.workload.lease_ms());
+        let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 2, lease, self.worker_options(3))?;
+        Ok(Lifecycle { caller, rotation: shared.rotation.clone(), over: shared.over.subscribe() })
+    }
+
     /// Watches the gossip, if there is more than one node.
     fn watcher(&self, shared: &Shared) -> Result<Option<Watcher>> {
         if self.spec.nodes == 1 {
@@ -271,10 +277,10 @@ impl Run {
     }
 }
 
-/// Process numbers are assigned to the workers, then the clients that finish remaining shards, the real programs and the watcher.
-/// Each adds this step to get a new one.
+/// Process numbers are assigned to the workers, then the clients that finish remaining shards, the real programs, the watcher
+/// and the lifecycle load. Each adds this step to get a new one.
 fn process_step(spec: &Spec) -> Result<i64> {
-    Ok(i64::try_from(spec.concurrency + CLOSERS + 2)?)
+    Ok(i64::try_from(spec.concurrency + CLOSERS + 3)?)
 }
 
 /// Checks a stored run again and rewrites its reports.

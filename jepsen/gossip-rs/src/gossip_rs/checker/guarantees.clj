@@ -27,10 +27,17 @@
      :checks     (count checks)
      :violations violations}))
 
+(defn- required
+  "Before version 4 of the pass criteria, not every run split and ended shards."
+  [rules]
+  (if (<= 4 (or rules 0))
+    [:S1 :S2 :S3 :S4]
+    [:S1 :S2]))
+
 (defn check
-  "Has a result for each of :S1 to :S4. A history that gives S1, S2 or S4 nothing
-  to check is unknown."
-  [{:keys [drift-margin-ppm]} history]
+  "Has a result for each of :S1 to :S4. A history that gives a required one
+  nothing to check is unknown."
+  [{:keys [drift-margin-ppm rules]} history]
   (let [calls    (h/with-first-tries (h/calls history))
         beliefs? (within-drift-margin? drift-margin-ppm history)
         results  (sorted-map :S1 (result (exclusivity/check beliefs? calls))
@@ -39,7 +46,7 @@
                              :S4 (result (split-coverage/check calls)))
         found    (into [] (mapcat :violations) (vals results))]
     (assoc results
-           :valid? (h/verdict found (every? (comp pos? :checks results) [:S1 :S2 :S4]))
+           :valid? (h/verdict found (every? (comp pos? :checks results) (required rules)))
            :summary (str/join ", " (for [[id {:keys [checks]}] results]
                                      (str (name id) " " checks " checks")))
            :violations found)))

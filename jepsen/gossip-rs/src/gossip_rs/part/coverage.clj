@@ -3,7 +3,8 @@
   Otherwise it proves nothing about them, and is unknown."
   (:require
    [clojure.string :as str]
-   [gossip-rs.part :as part]))
+   [gossip-rs.part :as part]
+   [gossip-rs.part.leases :as leases]))
 
 (defn- outcome
   [{:keys [f type error]}]
@@ -14,7 +15,9 @@
 
 (defn- check
   [outcomes _ history]
-  (let [counts   (frequencies (keep outcome history))
+  ;; The lifecycle load reaches many outcomes, whatever the workload does.
+  (let [own      (remove #(= leases/lifecycle-run (:run (:value %))) history)
+        counts   (frequencies (keep outcome own))
         describe #(str/join " " (map name %))]
     (if-let [missing (seq (remove counts outcomes))]
       {:valid?  :unknown

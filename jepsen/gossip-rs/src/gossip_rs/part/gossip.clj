@@ -44,5 +44,6 @@
    (part opts 1.0))
   ([{:keys [nodes]} interval-s]
    (when (next nodes)
-     {:generator       (poll nodes interval-s)
+     {:names           #{:gossip}
+      :generator       (poll nodes interval-s)
       :views-generator [(gen/sleep 1) (final-views nodes)]})))

@@ -19,6 +19,10 @@
   "The name of the run."
   "main")
 
+(def lifecycle-run
+  "The run of `gossip-rs.part.lifecycle`, which ends and reads it by itself."
+  "lifecycle")
+
 (def ^:private seconds-per-step
   "About how much each nemesis step extends the load on a busy machine."
   0.3)
@@ -31,21 +35,20 @@
         groups  (max 1 (min (long needed) (quot key-space/max-roots contended)))]
     (vec (partition contended (key-space/roots run (* groups contended))))))
 
-(defn- run-op
-  [{:keys [test-seed]} f value]
+(defn run-op
+  "A request that changes a whole run."
+  [{:keys [test-seed]} run f value]
   {:f     f
    :value (assoc value
                  :run run
-                 :op-id (random/op-id (random/rng test-seed (name f))))})
+                 :op-id (random/op-id (random/rng test-seed run (name f))))})
 
-(defn- init-generator
-  [opts groups]
-  (gen/on-threads
-    #{0}
-    [(generator/with-retries 60 (run-op opts :create-run {}))
-     (generator/with-retries 60 (run-op opts :register
-                                        {:shards (into [] cat groups)
-                                         :start? true}))]))
+(defn start-run
+  "Creates a run with these root shards. Needs a single thread."
+  [opts run roots]
+  (for [[f value] [[:create-run {}]
+                   [:register {:shards roots, :start? true}]]]
+    (generator/with-retries 60 (run-op opts run f value))))
 
 (defn- load-generator
   [{:keys [test-seed rate lease-ms lease-lost]}
@@ -69,7 +72,7 @@
 (defn- next-final-op
   "Completes the current lease, or else deals with what is known to remain."
   [{:keys [lease remaining], :as worker}]
-  (let [other (first (:runs remaining))]
+  (let [other (first (remove #(= lifecycle-run (:run %)) (:runs remaining)))]
     (cond
       lease
       (op/complete worker)
@@ -98,7 +101,7 @@
     (assoc worker :lease nil, :remaining nil)))
 
 (defn- final-generator
-  "Completes every shard, and deletes every other run."
+  "Completes every shard, and deletes the side runs."
   [{:keys [test-seed lease-ms]}]
   (->> (generator/state-machines
          {:rate    400
@@ -144,12 +147,12 @@
   (let [lease-opts (merge {:ops-per-shard 400} lease-opts)
         groups     (shard-groups opts lease-opts)]
     {:threads         (:workers opts)
-     :init-generator  (init-generator opts groups)
+     :init-generator  (gen/on-threads #{0} (start-run opts run (into [] cat groups)))
      :generator       (load-generator opts lease-opts groups)
      :final-generator (final-generator opts)
      :read-generator  (gen/on-threads
                         #{0}
-                        [(generator/with-retries 15 (run-op opts :complete-run {}))
+                        [(generator/with-retries 15 (run-op opts run :complete-run {}))
                          (final-reads opts run)])
      :handlers        {:section #(section util/relative-time-nanos %2)}}))
 

@@ -166,7 +166,8 @@
   their own, which must leave an uncommitted page behind."
   [opts & {:keys [intensive?]}]
   (let [state (atom {:skipped nil, :running nil, :ended? false, :uncommitted {}})]
-    {:generator       (load-generator opts state intensive?)
+    {:names           #{:scan}
+     :generator       (load-generator opts state intensive?)
      :final-generator (final-generator state)
      :handlers        (handlers state)
      :setup-node      (partial setup-node! state intensive?)

@@ -171,7 +171,8 @@
   "The result is nil without `gossipctl`, and the report then lists A3 as not checked."
   [opts]
   (when (gossipctl/program opts)
-    {:threads   (count kinds)
+    {:names     #{:waits}
+     :threads   (count kinds)
      :generator (generator)
      :handlers  {:wait (fn [test op]
                          ((client/read-handler (partial wait test)) test op))}}))

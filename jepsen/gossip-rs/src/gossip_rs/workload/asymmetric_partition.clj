@@ -12,9 +12,7 @@
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
-   [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.leases :as leases]))
 
 (defn- next-op
   [worker]
@@ -38,6 +36,4 @@
                        :contended 5})
     (coverage/part [:checkpoint :ok]
                    [:read-shard :ok])
-    (gossip/part opts 0.5)
-    (scan/part opts)
-    (waits/part opts)))
+    (gossip/part opts 0.5)))

@@ -11,10 +11,7 @@
    [gossip-rs.op :as op]
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
-   [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.leases :as leases]))
 
 (defn- next-op
   [worker]
@@ -36,7 +33,4 @@
     (leases/part opts {:next-op   next-op
                        :contended 1})
     (coverage/part [:acquire :ok]
-                   [:acquire :lease-held])
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+                   [:acquire :lease-held])))

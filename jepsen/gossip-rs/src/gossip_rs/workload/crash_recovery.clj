@@ -12,10 +12,7 @@
    [gossip-rs.part :as part]
    [gossip-rs.part.backup :as backup]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
@@ -46,7 +43,4 @@
     (coverage/part [:checkpoint :ok]
                    [:complete :ok])
     (watch/part opts)
-    (backup/part opts)
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+    (backup/part opts)))

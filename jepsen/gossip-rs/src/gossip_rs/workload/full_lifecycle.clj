@@ -12,11 +12,8 @@
    [gossip-rs.part :as part]
    [gossip-rs.part.backup :as backup]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
    [gossip-rs.part.side-runs :as side-runs]
-   [gossip-rs.part.waits :as waits]
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
@@ -60,7 +57,4 @@
                    [:complete-run :run-unfinished])
     (side-runs/part opts)
     (watch/part opts)
-    (backup/part opts)
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+    (backup/part opts)))

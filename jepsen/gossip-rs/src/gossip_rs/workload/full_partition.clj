@@ -10,10 +10,7 @@
    [gossip-rs.op :as op]
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
-   [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.leases :as leases]))
 
 (defn- next-op
   [worker]
@@ -39,7 +36,4 @@
     (leases/part opts {:next-op   next-op
                        :contended 5})
     (coverage/part [:checkpoint :ok]
-                   [:read-shard :ok])
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+                   [:read-shard :ok])))

@@ -11,9 +11,7 @@
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
-   [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.leases :as leases]))
 
 (defn- next-op
   [worker]
@@ -32,6 +30,4 @@
     (leases/part opts {:next-op   next-op
                        :contended 5})
     (coverage/part [:checkpoint :ok])
-    (gossip/part opts 0.25)
-    (scan/part opts)
-    (waits/part opts)))
+    (gossip/part opts 0.25)))

@@ -10,18 +10,12 @@
   (:require
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.jobs :as jobs]
-   [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.leases :as leases]))
 
 (defn workload
   [opts]
   (part/compose
     (leases/background-part opts)
     (coverage/part [:read-job :ok])
-    (jobs/part opts)
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+    (jobs/part opts)))

@@ -9,17 +9,11 @@
   unless the storage rejected a paused holder."
   (:require
    [gossip-rs.part :as part]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.lock :as lock]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.lock :as lock]))
 
 (defn workload
   [opts]
   (part/compose
     (leases/background-part opts)
-    (lock/part opts)
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+    (lock/part opts)))

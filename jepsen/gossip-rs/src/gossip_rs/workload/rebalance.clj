@@ -9,17 +9,11 @@
   move is a handoff (S6)."
   (:require
    [gossip-rs.part :as part]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.pool :as pool]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.pool :as pool]))
 
 (defn workload
   [opts]
   (part/compose
     (leases/background-part opts)
-    (pool/part opts)
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+    (pool/part opts)))

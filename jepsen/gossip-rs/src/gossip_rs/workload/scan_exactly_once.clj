@@ -10,16 +10,12 @@
   (:require
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.scan :as scan]))
 
 (defn workload
   [opts]
   (part/compose
     (leases/background-part opts)
     (coverage/part [:read-report :ok])
-    (gossip/part opts)
-    (scan/part opts :intensive? true)
-    (waits/part opts)))
+    (scan/part opts :intensive? true)))

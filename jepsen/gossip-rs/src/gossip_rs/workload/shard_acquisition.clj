@@ -10,10 +10,7 @@
    [gossip-rs.op :as op]
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
@@ -40,7 +37,4 @@
                        :ops-per-shard 100})
     (coverage/part [:claim :ok]
                    [:release :ok])
-    (watch/part opts)
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+    (watch/part opts)))

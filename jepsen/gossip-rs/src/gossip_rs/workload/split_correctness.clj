@@ -10,10 +10,7 @@
    [gossip-rs.op :as op]
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
-   [gossip-rs.part.gossip :as gossip]
-   [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]
-   [gossip-rs.part.waits :as waits]))
+   [gossip-rs.part.leases :as leases]))
 
 (defn- next-op
   [worker]
@@ -41,7 +38,4 @@
                        :contended     4
                        :ops-per-shard 100})
     (coverage/part [:split-replace :ok]
-                   [:split-residual :ok])
-    (gossip/part opts)
-    (scan/part opts)
-    (waits/part opts)))
+                   [:split-residual :ok])))

@@ -152,7 +152,7 @@ impl Rotation {
         if rotate.side { side.as_mut().unwrap_or(main) } else { main }.moved(opened);
     }
 
-    /// Records that a worker is about to create a throwaway run.
+    /// Records that a worker is about to create a run outside the rotation.
     pub(super) fn creating(&self, run: &str) {
         self.state().throwaway.insert(run.to_owned());
     }

@@ -292,6 +292,7 @@ impl Load {
             let pace = std::sync::Arc::clone(&pace);
             workers.spawn(async move { worker.run(&pace).await });
         }
+        workers.spawn(run.lifecycle(shared)?.run());
         let watcher = run.watcher(shared)?.map(|watcher| tokio::spawn(watcher.run(shared.over.subscribe())));
         let scanning = scanning.map(|scanning| tokio::spawn(scanning.run(shared.over.subscribe())));
         Ok(Load { workers, watcher, scanning })

@@ -60,15 +60,20 @@
                  read))))
 
 (defn check
+  "A correct read counts as a check only if its run has had a split."
   [calls]
-  (let [registrations (->> calls
+  (let [run           (comp :run :in)
+        registrations (->> calls
                            (filter #(and (= :register (:f %)) (h/possible? %)))
-                           (group-by (comp :run :in)))]
-    (concat (->> (filter h/ok? calls)
-                 (filter (comp #{:split-replace :split-residual} :f))
-                 (map check-split))
+                           (group-by run))
+        splits        (->> (filter h/ok? calls)
+                           (filter (comp #{:split-replace :split-residual} :f)))
+        split-runs    (set (map run splits))]
+    (concat (map check-split splits)
             (for [read  (filter h/fresh-read? calls)
-                  :let  [registrations (registrations (:run (:in read)))]
+                  :let  [registrations (registrations (run read))]
                   :when (and (= :read-run (:f read))
-                             (registered-before? registrations read))]
-              (check-read registrations read)))))
+                             (registered-before? registrations read))
+                  :let  [violation (check-read registrations read)]
+                  :when (or violation (split-runs (run read)))]
+              violation))))

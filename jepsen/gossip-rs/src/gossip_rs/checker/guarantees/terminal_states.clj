@@ -105,10 +105,15 @@
                  call))))
 
 (defn check
+  "The checks that count are the requests to ended shards and runs: each was
+  either rejected, or is a violation."
   [calls]
-  (let [ends (first-ends calls)]
-    (concat (late-mutations ends calls)
-            (late-reads ends calls)
-            (repeated-ends calls)
-            (early-deletions calls)
-            (unfinished-shards calls))))
+  (let [ends       (first-ends calls)
+        rejections (filter (comp #{:shard-terminal :run-ended} first :error) calls)]
+    (->> (concat (late-mutations ends calls)
+                 (late-reads ends calls)
+                 (repeated-ends calls)
+                 (early-deletions calls)
+                 (unfinished-shards calls))
+         (remove nil?)
+         (concat (repeat (count rejections) nil)))))
