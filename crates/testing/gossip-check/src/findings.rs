@@ -97,7 +97,7 @@ pub struct Findings {
     pub unsure: Vec<String>,
     /// The number of responses checked.
     pub count: u64,
-    /// The number of responses checked for each invariant.
+    /// The number of calls that could have violated each invariant.
     pub counts: BTreeMap<&'static str, u64>,
 }
 

@@ -34,7 +34,7 @@ pub struct Check {
     pub id: Invariant,
     pub name: &'static str,
     pub validity: Validity,
-    /// The number of comparisons. If it is zero, the result is unknown.
+    /// The number of events that could have violated it. If it is zero, the result is unknown.
     pub count: u64,
     /// Whether an unknown result makes the run's verdict unknown.
     pub required: bool,
@@ -287,7 +287,8 @@ fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> 
         (true, 0) => Validity::Unknown,
         (true, _) => Validity::True,
     };
-    Check { id, name: id.title(), validity, count: tally.count, required, violations: tally.violations, note }
+    let count = tally.count.max(tally.violations.len() as u64);
+    Check { id, name: id.title(), validity, count, required, violations: tally.violations, note }
 }
 
 /// If the heal op failed, the progress check may be reported as unknown or invalid, but never as valid.

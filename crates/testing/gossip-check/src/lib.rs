@@ -22,6 +22,7 @@
 //! ```
 
 pub mod availability;
+mod evidence;
 mod facts;
 pub mod faults;
 mod findings;

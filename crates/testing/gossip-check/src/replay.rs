@@ -76,9 +76,9 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     for _ in 0..MAX_REPLAYS {
         let mut play = Replayer::new(&calls, &excluded);
         let unsure = play.all(&events, &unanswered, &mut found)?;
-        let Replayer { counts, trials_used, wrong_guess, .. } = play;
+        let Replayer { evidence, trials_used, wrong_guess, .. } = play;
         let broken = std::mem::take(&mut found.broken);
-        let findings = Findings { broken, unsure, count: events.len() as u64, counts };
+        let findings = Findings { broken, unsure, count: events.len() as u64, counts: evidence.counts };
         if findings.validity() != Validity::Unknown {
             return Ok(Some(findings));
         }

@@ -16,9 +16,11 @@ mod run;
 mod shard;
 mod shards;
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use crate::evidence::Evidence;
 use crate::facts::Facts;
 use crate::findings::Findings;
 use crate::history::{HistoryError, Op};
@@ -56,6 +58,23 @@ impl<'a> Partitions<'a> {
             if !recorded.run.is_empty() {
                 parts.runs.push(run::part(&recorded, found));
             }
+        }
+        if found.count == 0 {
+            // The search has no operation with which to compare the reads and rejections.
+            return Ok(parts);
+        }
+        let mut evidence = Evidence::default();
+        let mut answered = HashSet::new();
+        for call in &facts.calls {
+            // `operations` counts the calls that reuse an op id.
+            let is_repetition =
+                call.ok() && call.op_id().is_some_and(|id| !answered.insert((id, call.f(), call.shard())));
+            if !is_repetition && call.reason().as_deref() != Some("op-id-conflict") {
+                evidence.add(call);
+            }
+        }
+        for (id, count) in evidence.counts {
+            *found.counts.entry(id).or_default() += count;
         }
         Ok(parts)
     }

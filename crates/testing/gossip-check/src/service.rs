@@ -25,7 +25,7 @@ pub use request::{
 pub use run::{Kind, Member, Run};
 pub use shard::{Lease, Moment, Shard};
 
-pub(crate) use check::{broken_by, tested_invariants};
+pub(crate) use check::broken_by;
 pub(crate) use encoding::{read_bytes, read_cursor, read_range};
 pub(crate) use oplog::{ANSWER_BYTES, ANSWERS};
 

@@ -87,7 +87,9 @@ fn missing(facts: &Facts<'_>, reader: &str, view: &Call<'_>, tally: &mut Tally) 
         let version = publish.output_int("version");
         let seen = versions.get(&(node.clone(), key.clone())).copied().flatten();
         let stale = seen.is_none_or(|seen| version.is_some_and(|version| seen < version));
-        tally.add(stale.then(|| {
+        // A node has its own entries without gossip.
+        tally.count += u64::from(node != reader);
+        tally.violations.extend(stale.then(|| {
             let of = |v: Option<i64>| v.map_or_else(|| "none".to_owned(), |v| v.to_string());
             let message =
                 format!("node {reader} never saw {key} of {node} at version {} (has {})", of(version), of(seen));

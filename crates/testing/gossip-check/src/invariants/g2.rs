@@ -56,6 +56,8 @@ impl Bounds {
 pub(crate) struct Outcome {
     /// Metadata entries that did not arrive within the time bound: a liveness property.
     pub(crate) late: Tally,
+    /// Whether any view was compared with a publication, even one that was not yet due.
+    pub(crate) has_compared: bool,
     /// Versions that decreased: a safety property.
     pub(crate) backwards: Tally,
     /// Reachable nodes that were declared dead.
@@ -90,6 +92,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
         let Some(reader) = view.input("node").map(name) else { continue };
         deaths.check(facts, view, &reader, &reach);
         let current = versions(view);
+        outcome.has_compared |= published.keys().any(|(owner, _)| reach.since(owner, &reader).is_some());
         late(facts, view, &reader, &current, &published, (&reach, stall), &mut outcome.late);
         if let Some((before, old)) = last.get(&reader)
             && last_restart.is_none_or(|at| at < before.at)
@@ -137,14 +140,14 @@ fn late<'a>(
         let seen = current.get(&(owner.clone(), key.clone())).copied().flatten().unwrap_or(i64::MIN);
         let unseen = &times[times.partition_point(|(version, ..)| *version <= seen)..];
         let started = reach.started(owner);
-        let Some(&(version, time, place)) = unseen.iter().find(|(_, time, _)| *time >= started) else {
-            tally.add(None);
-            continue;
-        };
+        // A view shows that gossip is fast only if it has a published version from another node.
+        let has_arrived = owner != reader && unseen.len() < times.len();
+        tally.count += u64::from(has_arrived);
+        let Some(&(version, time, place)) = unseen.iter().find(|(_, time, _)| *time >= started) else { continue };
         let from = time.max(since);
         let age = asked.saturating_sub(from);
         let bound = reach.bound(time, from).saturating_add(stall(from, view.end_time().unwrap_or(asked)));
-        tally.add((age > bound).then(|| {
+        tally.violations.extend((age > bound).then(|| {
             let seconds = |ns: i64| ns as f64 / 1e9;
             let message = format!(
                 "node {reader} has not seen {key} of {owner} at version {version} for {:.1} s (bound {:.1} s)",

@@ -1,6 +1,7 @@
 //! Problems outside the history that affect the verdict.
 
 use super::{Validity, Verdict};
+use crate::invariants::Invariant;
 
 /// Problems and measurements that the history does not record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +31,21 @@ impl Verdict {
             Diagnostics { harness, .. } if !harness.is_empty() => self.validity.max(Validity::Unknown),
             _ => self.validity,
         };
-        Self { validity, diagnostics, ..self }
+        let mut verdict = Self { validity, diagnostics, ..self };
+        if validity == Validity::False {
+            verdict.withdraw_durability();
+        }
+        verdict
+    }
+
+    /// Lost data rarely appears as a missing record. It appears as an old fence or cursor, or as a node that refuses to
+    /// start, and the checks stop there. So only a run without any failure shows that nothing was lost.
+    fn withdraw_durability(&mut self) {
+        let durability = self.checks.iter_mut().find(|check| check.id == Invariant::S8);
+        if let Some(check) = durability.filter(|check| check.validity == Validity::True) {
+            check.validity = Validity::Unknown;
+            check.required = true;
+            check.note = Some("a failed run does not show that all acknowledged data was kept".to_owned());
+        }
     }
 }

@@ -6,11 +6,8 @@ use crate::findings::Tally;
 use crate::invariants::{Invariant, g2};
 
 pub(super) fn check(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Check {
-    let g2::Outcome { late, backwards, false_deaths } = g2::check(facts, bounds, &|_, _| 0);
-    let to_check = |late: Tally| {
-        let late = Tally { count: late.count + backwards.count, ..late };
-        finish(Invariant::G2, late, options.required.contains(&Invariant::G2), None)
-    };
+    let g2::Outcome { late, has_compared, backwards, false_deaths } = g2::check(facts, bounds, &|_, _| 0);
+    let to_check = |late: Tally| finish(Invariant::G2, late, options.required.contains(&Invariant::G2), None);
     // Stalls only extend the bound, so they matter only if it was missed.
     let late = if late.violations.is_empty() {
         to_check(late)
@@ -19,6 +16,10 @@ pub(super) fn check(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) ->
     };
     let window = bounds.healthy + bounds.degraded.unwrap_or(bounds.healthy);
     let mut check = options.starvation.excuse(late, window);
+    // Unless G2 is required, consistent views make a history valid even if they show nothing about the speed.
+    if check.count == 0 && !check.required && (has_compared || backwards.count > 0) {
+        check.validity = Validity::True;
+    }
     check.violations.extend(backwards.violations);
     if options.forbid_false_deaths && false_deaths.count > 0 {
         let summary = format!(

@@ -1,17 +1,17 @@
 //! One pass through the model. It compares each response with the expected one, and identifies the invariant that a difference
 //! violates.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use super::Found;
 use super::events::{Event, Kind};
 use super::lost::{self, Excluded, Guess};
 use super::unanswered::RunLog;
 use super::uncertainty::{Step, Uncertainty};
+use crate::evidence::Evidence;
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
-    Checked, Id, Logged, Mismatch, Missing, Moment, Request, Response, Run, Service, record, same, tested_invariants,
-    wrong,
+    Checked, Id, Logged, Mismatch, Missing, Moment, Request, Response, Run, Service, record, same, wrong,
 };
 
 /// A duration that exceeds any lease, in milliseconds.
@@ -28,8 +28,7 @@ pub(super) struct Replayer<'a> {
     left: HashSet<Id>,
     /// The last call that changed each shard and each run.
     changed: HashMap<(Id, Option<Id>), usize>,
-    /// The number of responses checked for each invariant.
-    pub(super) counts: BTreeMap<&'static str, u64>,
+    pub(super) evidence: Evidence<'a>,
     /// Whether there are unanswered calls. If so, a wrong response must be undone and checked again with those calls applied.
     has_open_calls: bool,
     /// The remaining number of attempts to apply unanswered calls.
@@ -50,7 +49,7 @@ impl<'a> Replayer<'a> {
             next: 0,
             left: HashSet::new(),
             changed: HashMap::new(),
-            counts: BTreeMap::new(),
+            evidence: Evidence::default(),
             has_open_calls: false,
             trials: lost::TRIALS,
             trials_used: 0,
@@ -119,12 +118,12 @@ impl<'a> Replayer<'a> {
         Ok(unsure)
     }
 
-    fn count(&mut self, event: &Event<'_>, call: &Call<'_>) {
-        let repeats = matches!(event.kind, Kind::Answered(effect) if effect != event.index);
-        let again = repeats || call.reason().as_deref() == Some("op-id-conflict");
-        let f = if event.kind == Kind::Shards { "read-shard" } else { call.f() };
-        for id in tested_invariants(f).iter().chain(again.then_some(&"S5")) {
-            *self.counts.entry(id).or_default() += 1;
+    fn count(&mut self, event: &Event<'_>, call: &Call<'a>) {
+        match event.kind {
+            Kind::Answered(effect) if effect != event.index => self.evidence.add_repetition(),
+            // The same call has an event for the run's shards.
+            Kind::Status => {}
+            _ => self.evidence.add(call),
         }
     }
 

@@ -27,6 +27,14 @@ impl Status {
         }
     }
 
+    fn of_check(check: &Check) -> Self {
+        if check.count == 0 && check.validity == Validity::True {
+            return Status::NotChecked;
+        }
+        let is_undecided = check.count > 0 || check.note.is_some();
+        Status::of(check.validity, check.required && is_undecided)
+    }
+
     pub(super) fn word(self) -> &'static str {
         match self {
             Status::Pass => "PASS",
@@ -70,7 +78,7 @@ fn row(verdict: &Verdict, name: &str, ids: &[Invariant]) -> Row {
     let mut notes: Vec<String> = Vec::new();
     for &id in ids {
         let check = verdict.check(id);
-        let status = check.map_or(Status::NotChecked, |check| Status::of(check.validity, check.required));
+        let status = check.map_or(Status::NotChecked, Status::of_check);
         row.status = row.status.max(status);
         row.count += check.map_or(0, |check| check.count);
         notes.extend(check.and_then(|check| check.note.clone()).or_else(|| reason(verdict, id, status)));
@@ -86,7 +94,8 @@ fn reason(verdict: &Verdict, id: Invariant, status: Status) -> Option<String> {
     let no_scan = diagnostics.notes.iter().chain(&diagnostics.harness).find_map(|note| note.strip_prefix(NO_SCAN));
     let reason = match (status, id) {
         (Status::Pass | Status::Fail, _) => return None,
-        (Status::Unknown, _) => "required, but there was nothing to check",
+        (_, Invariant::S3) => "no request went to an ended shard or run",
+        (_, Invariant::S4) => "no shard was split",
         (_, Invariant::S9) => no_scan.unwrap_or("the history has no finished scan"),
         (_, Invariant::G2) if verdict.check(id).is_none() => {
             "no bound applies: one node, a short run, or none was given"
@@ -100,7 +109,8 @@ fn reason(verdict: &Verdict, id: Invariant, status: Status) -> Option<String> {
         (_, Invariant::A4) => "no poll found a ready node; a single node is not polled",
         _ => "no operation in the history tests it",
     };
-    Some(reason.to_owned())
+    let is_required = verdict.check(id).is_some_and(|check| check.required);
+    Some(if is_required { format!("required, but {reason}") } else { reason.to_owned() })
 }
 
 fn linearizability(verdict: &Verdict) -> Row {

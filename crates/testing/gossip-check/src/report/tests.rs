@@ -85,11 +85,11 @@ fn every_report_lists_the_eight_properties() {
     let (report, page) = (text(&run(), &verdict, &ops), html(&run(), &verdict, &ops, &[]).unwrap());
     for (title, start) in [
         ("Linearizability (L)", "FAIL|1|"),
-        ("Fences and exclusivity (S1, S2)", "FAIL|8|"),
+        ("Fences and exclusivity (S1, S2)", "FAIL|2|"),
         ("Gossip convergence (G1)", "not checked|0|the history has no gossip views"),
         ("Gossip speed, O(log n) (G2)", "not checked|0|no bound applies"),
-        ("Terminal states (S3)", "PASS|"),
-        ("Split coverage (S4)", "PASS|"),
+        ("Terminal states (S3)", "not checked|0|no request went to an ended shard"),
+        ("Split coverage (S4)", "not checked|0|no shard was split"),
         ("Exactly-once commit (S9)", "not checked|0|the nodes share no folder"),
         ("No missed or duplicate secret (S9)", "not checked|0|the nodes share no folder"),
     ] {
@@ -112,7 +112,7 @@ fn each_half_of_the_scan_check_has_its_own_status() {
     };
     assert_eq!(halves(r#"["a" "b"]"#, r#"[["a" "key"]]"#), ["PASS|2|", "PASS|1|"]);
     assert_eq!(halves(r#"["a" "b" "b"]"#, r#"[["a" "key"]]"#), ["FAIL|2|", "PASS|1|"]);
-    assert_eq!(halves(r#"["a" "b"]"#, "[]"), ["PASS|2|", "FAIL|0|"]);
+    assert_eq!(halves(r#"["a" "b"]"#, "[]"), ["PASS|2|", "FAIL|1|"]);
 }
 
 #[test]
@@ -124,7 +124,10 @@ fn check_without_comparisons_does_not_pass() {
     };
     let ops = bad();
     let report = text(&run(), &judge(&ops[..6], &options).unwrap(), &ops[..6]);
-    assert_eq!(row(&report, "Gossip convergence"), "UNKNOWN|0|required, but there was nothing to check");
+    assert_eq!(
+        row(&report, "Gossip convergence"),
+        "not checked|0|required, but the history has no gossip views to compare"
+    );
     assert_eq!(row(&report, "Faults took effect"), "UNKNOWN|0|no kill took effect");
     assert!(report.contains("Result: UNKNOWN"), "{report}");
 }
@@ -222,12 +225,25 @@ fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
 }
 
 #[test]
+fn durability_does_not_pass_if_a_node_failed() {
+    let call = r#":process 0 :f :read-shard :time 1 :value {:shard "s" :status :active :fence 0}"#;
+    let ops = read_str(&format!("{{:type :invoke {call}}}\n{{:type :ok {call}}}")).unwrap();
+    let durability = |system: Vec<String>| {
+        let verdict = judge(&ops, &Options::default()).unwrap();
+        let verdict = verdict.with_diagnostics(Diagnostics { system, ..Diagnostics::default() });
+        row(&text(&run(), &verdict, &ops), "Durability")
+    };
+    assert_eq!(durability(Vec::new()), "PASS|1|");
+    assert!(durability(vec!["n1 exited: the store is damaged".into()]).starts_with("UNKNOWN|1|"));
+}
+
+#[test]
 fn results_are_edn() {
     let results = results_edn(&run(), &judged(&bad()));
     let op = read_str(&format!("{{:process 0 :type :ok :f :x :time 0 :value {results}}}")).unwrap().remove(0);
     assert_eq!(op.value.get("valid?"), Some(&Value::Bool(false)));
     let s2 = op.value.get("checks").and_then(|c| c.get("S2")).unwrap();
-    assert_eq!(s2.get("checks"), Some(&Value::Int(4)));
+    assert_eq!(s2.get("checks"), Some(&Value::Int(1)));
     assert_eq!(s2.get("violations").unwrap().items().unwrap()[0].get("at").unwrap().to_string(), "[8 10]");
     assert_eq!(
         op.value.get("checks").and_then(|c| c.get("G1")?.get("valid?").cloned()),

@@ -8,7 +8,7 @@ use super::part::{ExplainMismatch, Partition};
 use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
 use crate::history::Call;
-use crate::service::{Mismatch, Mutation, Status, tested_invariants};
+use crate::service::{Mismatch, Mutation, Status};
 use crate::wgl::Model;
 
 /// The statuses that a run may have at one moment. `None`: it does not exist.
@@ -120,7 +120,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         if mutation.shard().is_none() && !matches!(mutation, Mutation::Claim { .. }) {
             part.add(*from, Some(call), change(operation), is_answered.then_some(()));
             if *is_answered && !is_run_maker(call.f()) {
-                found.checked(tested_invariants(call.f()));
+                found.count += 1;
             }
         } else if *is_answered {
             see("worked on", *from, call, &|status| after(status, mutation).is_some());
@@ -142,7 +142,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
                 let observed = call.output("status").and_then(status);
                 see(observed.map_or("", Status::name), from, call, &|status| status.is_some() && status == observed);
                 if !operations.is_empty() {
-                    found.checked(tested_invariants(call.f()));
+                    found.count += 1;
                 }
             }
             _ => see("there", from, call, &|status| status.is_some()),

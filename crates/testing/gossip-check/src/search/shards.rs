@@ -11,7 +11,7 @@ use super::shard::{ShardModel, State, Step, Unknown};
 use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
 use crate::history::{Name, OPEN_END, Value};
-use crate::service::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range, tested_invariants};
+use crate::service::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range};
 use crate::wgl::Entry;
 
 type ShardPart<'a> = Partition<'a, ShardModel>;
@@ -34,7 +34,7 @@ pub(super) fn parts<'a>(
             // A stale read may reflect any moment before its response.
             let from = if is_fresh(call) { call.at } else { 0 };
             part_of(&mut parts, shard).add(from, Some(call), Step::Read, Some(Observed::of_record(record)));
-            found.checked(tested_invariants("read-shard"));
+            found.count += 1;
         }
     }
     // Iterate in reverse, so that the children's responses are known when their split is added.
@@ -83,7 +83,7 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Maxima
     };
     let Some(shard) = call.shard() else { return };
     let answer = is_answered.then(|| {
-        found.checked(tested_invariants(call.f()));
+        found.count += 1;
         let mut observed = Observed::of_answer(call);
         observed.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
         if call.f() == "split-replace" {

@@ -108,21 +108,6 @@ impl Service {
     }
 }
 
-/// The invariants that a response to `f` tests. For `read-run` this covers only the run's status.
-pub(crate) fn tested_invariants(f: &str) -> &'static [&'static str] {
-    match f {
-        "read-run" => &["S3", "S8"],
-        "read-shard" => &["S1", "S2", "S3", "S4", "S7", "S8"],
-        "acquire" | "claim" => &["S1", "S2", "S3", "S4", "S7"],
-        "checkpoint" | "complete" => &["S1", "S2", "S3", "S7"],
-        "split-replace" | "split-residual" => &["S1", "S2", "S3", "S4"],
-        "renew" | "release" | "park" => &["S1", "S2", "S3"],
-        "unpark" => &["S2", "S3"],
-        "register" => &["S3", "S4"],
-        _ => &["S3"],
-    }
-}
-
 /// The invariant that is violated if a call succeeds although it should be rejected for this reason.
 pub(crate) fn broken_by(refusal: &str) -> &'static str {
     match refusal {

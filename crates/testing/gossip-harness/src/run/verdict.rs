@@ -19,7 +19,8 @@ use crate::run::starvation::{self, Period};
 /// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
 /// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
 /// * 3: also forbids declaring a reachable node dead, and checks availability.
-pub const RULES: u32 = 3;
+/// * 4: requires events that could have violated S1 to S4, S7 and S8, instead of any response.
+pub const RULES: u32 = 4;
 
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
@@ -155,6 +156,11 @@ impl Criteria<'_> {
             forbid_false_deaths: self.conditions.rules >= 3,
             ..Options::default()
         };
+        if self.conditions.rules < 4 {
+            // Any final read satisfied these, and S6 requires one too.
+            use Invariant::{S1, S2, S3, S4, S7, S8};
+            options.required.retain(|id| ![S1, S2, S3, S4, S7, S8].contains(id));
+        }
         options.required.extend(self.conditions.scanned.then_some(Invariant::S9));
         if self.conditions.rules < 2 {
             let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
@@ -300,6 +306,15 @@ mod tests {
             assert_eq!(options.gossip_bound_ns, Some(5_000_000_000));
         }
         assert_eq!(criteria(Kind::FullLifecycle, &conditions).options(&lasting(4, "acquire")).gossip_bound_ns, None);
+    }
+
+    #[test]
+    fn only_runs_with_the_lifecycle_load_need_splits_and_ended_shards() {
+        for rules in 0..=RULES {
+            let conditions = Conditions { rules, ..Conditions::default() };
+            let required = criteria(Kind::LeaseExclusivity, &conditions).options(&lasting(60, "acquire")).required;
+            assert_eq!([Invariant::S3, Invariant::S4].map(|id| required.contains(&id)), [rules >= 4; 2]);
+        }
     }
 
     #[test]
