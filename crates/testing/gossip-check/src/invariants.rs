@@ -49,6 +49,8 @@ pub enum Invariant {
     Faults,
     /// Run and shard names in the history are unambiguous. Reported only on failure.
     Names,
+    /// A property that a checker of the workload defines. Reported only on failure.
+    Workload,
 }
 
 impl Invariant {
@@ -76,6 +78,7 @@ impl Invariant {
             Self::A4 => "A4",
             Self::Faults => "F",
             Self::Names => "N",
+            Self::Workload => "W",
         }
     }
 
@@ -98,6 +101,7 @@ impl Invariant {
             Self::A4 => "Readiness",
             Self::Faults => "Faults took effect",
             Self::Names => "Unambiguous names",
+            Self::Workload => "Checks of the workload",
         }
     }
 

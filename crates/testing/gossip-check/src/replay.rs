@@ -29,6 +29,18 @@ struct Found<'a> {
 }
 
 impl Found<'_> {
+    /// Adds a response that contradicts a call which is `earlier` in the log.
+    fn add_conflict(&mut self, Mismatch { id, what }: Mismatch, earlier: Option<usize>, offending: usize) {
+        let mut broken = Broken::new(id, what, [&self.calls[offending]]);
+        // The offending op must stay the last. If the earlier call's response arrived after it, its invocation stands for it.
+        let ops = earlier
+            .into_iter()
+            .flat_map(|call| self.calls[call].completion.into_iter().chain([self.calls[call].invoke]));
+        let before = ops.map(|op| op.index).find(|index| *index < broken.ops[0]);
+        broken.ops.splice(..0, before);
+        self.broken.push(broken);
+    }
+
     fn add(&mut self, Mismatch { id, what: message }: Mismatch, calls: impl IntoIterator<Item = usize>) {
         self.broken.push(Broken::new(id, message, calls.into_iter().map(|call| &self.calls[call])));
     }

@@ -48,10 +48,16 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
         };
         tally.add(problem.map(|problem| {
             let message = format!("node {} is ready, although {problem} more than {} ago", name(node), seconds(bound));
-            facts.violation(message, [report.end()])
+            let unapplied = acknowledgement(facts.ops, needed).filter(|_| applied < needed);
+            facts.violation(message, unapplied.into_iter().chain([report.end()]))
         }));
     }
     tally
+}
+
+/// The position of the first response that reported this log entry.
+fn acknowledgement(ops: &[Op], entry: i64) -> Option<usize> {
+    ops.iter().position(|op| op.ext.get("log").and_then(|log| log.get("index")?.as_i64()) == Some(entry))
 }
 
 /// Whether the fault certainly keeps a member from running.

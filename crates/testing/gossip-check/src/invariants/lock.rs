@@ -4,6 +4,7 @@
 //! with `not-locked` if the command did not run. If the storage rejected it, it fails with `stale-fence`, or with `overtaken` if
 //! `gossipctl` reported no loss of the lock. `:read-set` returns the `:elements` after all updates.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::Invariant::{self, S1, S2, S6};
@@ -46,7 +47,10 @@ fn exclusivity(facts: &Facts<'_>, updates: &[&Call<'_>], tally: &mut Tally) {
         } else {
             None
         };
-        tally.add(problem.map(|problem| facts.violation(problem.into(), [position(update)])));
+        tally.add(problem.map(|problem| {
+            let other = concurrent_holder(updates, update).map(position);
+            facts.violation(problem.into(), other.into_iter().chain([position(update)]))
+        }));
     }
 }
 
@@ -81,8 +85,29 @@ fn elements(facts: &Facts<'_>, updates: &[&Call<'_>], read: &Call<'_>, tally: &m
             (false, true) => Some(format!("{element} is in the set although its update failed")),
             _ => None,
         };
-        tally.add(problem.map(|problem| facts.violation(problem, [update.end()])));
+        tally.add(problem.map(|problem| {
+            let other = overwriting_update(updates, update).filter(|_| update.ok()).map(position);
+            facts.violation(problem, [update.end(), read.end()].into_iter().chain(other))
+        }));
     }
+}
+
+/// The update that most likely erased `victim`, by reading the set before its write and writing after it. One of the two
+/// has outlasted its lease: an older holder that ended after the victim, or else the victim itself.
+fn overwriting_update<'c, 'a>(updates: &[&'c Call<'a>], victim: &Call<'a>) -> Option<&'c Call<'a>> {
+    let overlaps = |other: &&Call<'_>| other.at != victim.at && other.at < victim.end() && victim.at < position(other);
+    let likelihood = |other: &&Call<'_>| {
+        let ended_later = victim.end() < position(other);
+        let is_older = other.output_int("fence").is_some_and(|fence| Some(fence) < victim.output_int("fence"));
+        (ended_later && is_older, ended_later, Reverse(position(other).abs_diff(victim.end())))
+    };
+    updates.iter().copied().filter(|other| !other.failed()).filter(overlaps).max_by_key(likelihood)
+}
+
+/// The last other update that succeeded while `update` was running.
+fn concurrent_holder<'c, 'a>(updates: &[&'c Call<'a>], update: &Call<'a>) -> Option<&'c Call<'a>> {
+    let during = updates.iter().copied().filter(|other| other.ok() && (update.at..update.end()).contains(&other.end()));
+    during.max_by_key(|other| other.end())
 }
 
 #[cfg(test)]
@@ -107,6 +132,15 @@ mod tests {
     fn an_update_with_an_unknown_outcome_may_be_in_the_set_or_not() {
         assert_eq!(messages(CORRECT), [""; 0]);
         assert_eq!(messages(&CORRECT.replace("[1 2 4 5]", "[1 2 5]")), [""; 0]);
+    }
+
+    #[test]
+    fn a_lost_update_names_both_writes_and_the_read_whichever_was_stale() {
+        for set in ["[1 4 5]", "[2 4 5]"] {
+            let ops = crate::history::read_str(&CORRECT.replace("[1 2 4 5]", set)).unwrap();
+            let facts = super::Facts::new(&ops, None).unwrap();
+            assert_eq!(super::S2.check(&facts).violations[0].ops, [3, 4, 11], "{set}");
+        }
     }
 
     #[test]

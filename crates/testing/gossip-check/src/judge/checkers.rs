@@ -1,6 +1,8 @@
 //! The verdicts of several independent checkers of one history.
 
-use super::{Validity, Verdict};
+use super::{Validity, Verdict, Violation, finish};
+use crate::findings::Tally;
+use crate::invariants::Invariant;
 
 /// One checker's own verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,25 @@ impl Verdict {
         let found = self.linearizability.as_ref()?;
         let validity = if self.violations().next().is_some() { Validity::False } else { found.validity };
         Some(Checker { name: found.checker.clone(), validity, detail: format!("{} responses", found.count) })
+    }
+
+    /// Adds another checker's violation to the check with this id, or else to [`Invariant::Workload`].
+    pub fn add_violation(&mut self, id: &str, mut violation: Violation) {
+        self.validity = Validity::False;
+        if let Some(search) = self.linearizability.as_mut().filter(|_| id == "L") {
+            search.validity = Validity::False;
+            search.anomalies.push(violation);
+        } else if let Some(check) = self.checks.iter_mut().find(|check| check.id.id() == id) {
+            check.validity = Validity::False;
+            check.violations.push(violation);
+            check.count = check.count.max(check.violations.len() as u64);
+        } else {
+            if self.check(Invariant::Workload).is_none() {
+                self.checks.push(finish(Invariant::Workload, Tally::default(), true, None));
+            }
+            violation.message = format!("{id}: {}", violation.message);
+            self.add_violation(Invariant::Workload.id(), violation);
+        }
     }
 
     /// Lists the checkers in the report. The overall verdict is no better than the worst checker's verdict.

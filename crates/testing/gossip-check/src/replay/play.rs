@@ -9,6 +9,7 @@ use super::lost::{self, Excluded, Guess};
 use super::unanswered::RunLog;
 use super::uncertainty::{Step, Uncertainty};
 use crate::evidence::Evidence;
+use crate::facts::is_run_end;
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
     Checked, Id, Logged, Mismatch, Missing, Moment, Request, Response, Run, Service, record, same, wrong,
@@ -98,11 +99,8 @@ impl<'a> Replayer<'a> {
             let step = Step { service: &self.service, run: &run, log, event, call, latest };
             if !uncertainty.covers(&step, why.id, shard.as_deref()) {
                 let what = format!("entry {}, {} in {run}: {}", event.index, call.f(), why.what);
-                let known = [(run.clone(), shard), (run.clone(), None)];
-                let before = known.iter().find_map(|of| self.changed.get(of)).copied();
-                // The report shows the last call in the list as the offending one.
-                let before = before.filter(|&before| calls[before].completed_at < call.completed_at);
-                found.add(Mismatch { what, ..why }, before.into_iter().chain([event.call]));
+                let earlier = self.conflicting_change(&run, shard, why.id);
+                found.add_conflict(Mismatch { what, ..why }, earlier, event.call);
             } else if lost::explain(self, event, log.map_or(&[], |log| &log.unanswered))? {
                 uncertainty.note_guess(&self.service, &run);
                 continue;
@@ -125,6 +123,14 @@ impl<'a> Replayer<'a> {
             Kind::Status => {}
             _ => self.evidence.add(call),
         }
+    }
+
+    /// The call whose effect a wrong response contradicts: the last change of its shard, or else of its run.
+    fn conflicting_change(&self, run: &Id, shard: Option<Id>, invariant: &str) -> Option<usize> {
+        let of_run = self.changed.get(&(run.clone(), None)).copied();
+        let of_shard = self.changed.get(&(run.clone(), shard)).copied();
+        let run_end = of_run.filter(|&call| invariant == "S3" && is_run_end(self.calls[call].f()));
+        run_end.or(of_shard).or(of_run)
     }
 
     fn note_change(&mut self, event: &Event<'_>, run: &Id) {

@@ -17,7 +17,7 @@ pub(super) fn longest_outage(availability: &Availability) -> String {
     }
 }
 
-/// For each kind of fault, its longest outage and the recovery time after each fault.
+/// For each kind of fault, its longest outage and the recovery times that were measured.
 pub(super) fn recoveries(availability: &Availability) -> Vec<String> {
     let mut sorted: Vec<&Recovery> = availability.recoveries.iter().collect();
     sorted.sort_by_key(|recovery| recovery.fault);
@@ -25,11 +25,13 @@ pub(super) fn recoveries(availability: &Availability) -> Vec<String> {
     for kind in sorted.chunk_by(|a, b| a.fault == b.fault) {
         let outage = kind.iter().map(|recovery| recovery.outage).max().unwrap_or(0);
         let mut label = format!("{:<14}{:>6.1} s", kind[0].fault, outage as f64 / 1e9);
-        for some in kind.chunks(PER_LINE) {
-            let time =
-                |recovery: &&Recovery| recovery.time.map_or("?".to_owned(), |ns| format!("{:.1}", ns as f64 / 1e9));
-            let times: Vec<String> = some.iter().map(time).collect();
-            lines.push(format!("{:<25}{}", std::mem::take(&mut label), times.join(" ")));
+        let measured = kind.iter().filter_map(|recovery| recovery.time);
+        let mut times: Vec<String> = measured.map(|ns| format!("{:.1}", ns as f64 / 1e9)).collect();
+        if times.len() < kind.len() {
+            times.push(format!("(measured for {} of {})", times.len(), kind.len()));
+        }
+        for some in times.chunks(PER_LINE) {
+            lines.push(format!("{:<25}{}", std::mem::take(&mut label), some.join(" ")));
         }
     }
     if !lines.is_empty() {

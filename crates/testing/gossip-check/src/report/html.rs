@@ -156,7 +156,7 @@ fn availability(availability: &Availability) -> String {
     );
     for Recovery { fault, nodes, from, outage, time } in &availability.recoveries {
         let (from, nodes, outage) = (seconds(*from), escape(&nodes.join(", ")), seconds(*outage));
-        let time = time.map_or_else(|| "not seen".to_owned(), seconds);
+        let time = time.map(seconds).unwrap_or_default();
         let _ = writeln!(out, "<tr><td class=n>{from}<td>{fault}<td>{nodes}<td class=n>{outage}<td class=n>{time}");
     }
     out + "</table>\n</details>\n"

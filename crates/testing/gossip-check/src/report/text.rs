@@ -180,7 +180,7 @@ pub(super) fn op_line(op: &Op) -> String {
     for target in target.into_iter().chain(op.value.some("worker")) {
         let _ = write!(line, " {}", name(target));
     }
-    for key in ["fence", "cursor", "at", "status", "version", "leader"] {
+    for key in ["element", "fence", "cursor", "at", "status", "version", "leader"] {
         if let Some(value) = op.value.some(key) {
             let _ = write!(line, " {key}={value}");
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
 use gossip_check::history::{self, Op, Recording, Value};
-use gossip_check::judge::{Checker, Diagnostics, Starvation, Validity, Verdict, Violation};
+use gossip_check::judge::{Checker, Diagnostics, Starvation, Validity, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 
@@ -199,7 +199,8 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         let (id, violation) = finding(other, ops);
         match starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS).filter(|_| id == "S6") {
             Some(explained) => diagnostics.harness.push(explained),
-            None => diagnostics.system.extend(take_in(&mut found, id, violation)),
+            None if id == "node" => diagnostics.system.push(format!("VIOLATION {id}: {}", violation.message)),
+            None => found.add_violation(id, violation),
         }
     }
     diagnostics.harness.splice(..0, crash.map(|crash| format!("the run crashed: {crash}")));
@@ -249,21 +250,6 @@ fn finding<'a>(other: &'a Value, ops: &[Op]) -> (&'a str, Violation) {
     (text("id"), Violation { message: text("message").into(), time: last.map_or(0, |op| op.time), ops: at })
 }
 
-/// Adds a violation to the check with that id. Returns it as a line of text if there is no such check.
-fn take_in(verdict: &mut Verdict, id: &str, violation: Violation) -> Option<String> {
-    verdict.validity = Validity::False;
-    if let Some(check) = verdict.checks.iter_mut().find(|check| check.id.id() == id) {
-        check.validity = Validity::False;
-        check.violations.push(violation);
-    } else if let Some(search) = verdict.linearizability.as_mut().filter(|_| id == "L") {
-        search.validity = Validity::False;
-        search.anomalies.push(violation);
-    } else {
-        return Some(format!("VIOLATION {id}: {}", violation.message));
-    }
-    None
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -307,6 +293,13 @@ mod tests {
         }
         assert!(judged(":violations [\"n1 ended by itself\"]").0.contains("Result: FAIL"));
         assert!(judged(":doubts [\"no log of n1\"]").0.contains("no log of n1"));
+    }
+
+    #[test]
+    fn a_violation_with_an_id_of_its_own_has_a_trace() {
+        let (report, _) = judged(r#":found [{:id "P1" :message "seen" :at [1]}]"#);
+        assert!(report.contains(":ok     register r\n    ↑ VIOLATION W: P1: seen"), "{report}");
+        assert!(!report.contains("Node failures"), "{report}");
     }
 
     #[test]
