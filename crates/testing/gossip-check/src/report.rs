@@ -38,6 +38,18 @@ pub struct RunInfo {
     pub schedule_digest: String,
     /// The command that repeats the run.
     pub repro: String,
+    /// The version and commit of the tested server, if they are known.
+    pub build: Option<String>,
+    /// The folder of the results, if there is one.
+    pub folder: Option<String>,
     /// A `results.edn` with all violations is stored next to the report.
     pub stored: bool,
+}
+
+impl RunInfo {
+    /// The build and the folder with their labels, as far as they are known.
+    fn origin(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let labelled = [("Build", &self.build), ("Folder", &self.folder)];
+        labelled.into_iter().filter_map(|(label, value)| Some((label, value.clone()?)))
+    }
 }

@@ -237,6 +237,8 @@ fn check(file: &Path, gossip_bound: Option<u32>) -> u8 {
                 seed: 0,
                 schedule_digest: String::new(),
                 repro: repro(file, gossip_bound),
+                build: None,
+                folder: None,
                 stored: false,
             };
             stdout::text(text(&info, &verdict, &ops));

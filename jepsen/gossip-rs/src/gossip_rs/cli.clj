@@ -1,11 +1,12 @@
 (ns gossip-rs.cli
   "Executes a command whose options `gossip-rs.options` has validated."
   (:require
-   [clojure.tools.logging :refer [fatal]]
+   [clojure.tools.logging :refer [fatal info]]
    [gossip-rs.certs :as certs]
    [gossip-rs.checker.nodes :as nodes]
    [gossip-rs.containers :as containers]
    [gossip-rs.core :as core]
+   [gossip-rs.db :as db]
    [gossip-rs.error :as error]
    [gossip-rs.remote :as remote]
    [gossip-rs.report :as report]
@@ -58,14 +59,23 @@
     (cond-> test
       (:tls test) (assoc :certs (certs/create! test (store/path! test "certs"))))))
 
+(defn- run-quietly!
+  "Omits Jepsen's printouts of the test map and of all results, which take hundreds
+  of lines. Both are stored with the run."
+  [test]
+  (with-redefs [jepsen/log-test-start! #(info "Results are in" (str (store/path %)))
+                jepsen/log-results     identity]
+    (jepsen/run! test)))
+
 (defn- run-plan!
   "Returns the verdict."
   [options plan]
   (let [test (prepare! options plan)]
     (try
-      ;; The report replaces Jepsen's printout of all results, which can be huge.
-      (print-report (:results (with-redefs [jepsen/log-results identity]
-                                (jepsen/run! test))))
+      (let [results (:results (run-quietly! test))]
+        (when-not (false? (:valid? results))
+          (db/discard-data! test))
+        (print-report results))
       (catch Exception e
         (if (error/usage-error? e)
           (throw e)

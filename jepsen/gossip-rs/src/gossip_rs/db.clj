@@ -12,6 +12,7 @@
     :damaged?  its disk was damaged
     :died?     it has died at least once"
   (:require
+   [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.certs :as certs]
    [gossip-rs.client.connection :as connection]
@@ -171,12 +172,30 @@
 
 (defn- install!
   [test node]
-  (node/install! (:bin test) "gossip-worker")
+  (let [version (node/install! (:bin test) "gossip-worker")]
+    (when (= node (first (:nodes test)))
+      (spit (store/path! test "build.txt") (str version "\n"))))
   (some-> (:old-bin test) (node/install! "old/gossip-worker"))
   (doseq [[file name] (certs/files test node)]
     (c/su (c/upload file (node/path name))))
   (supervisor/install!)
   (disk/install! test))
+
+(def ^:private data-archive "data.tar.gz")
+
+(defn- archive-data!
+  "The nodes are torn down before the verdict is known, so every run downloads
+  their data. A node whose setup failed, or that was removed, has none."
+  [test node]
+  (when-let [^java.io.File data (io/file (:data (state test node)))]
+    (node/succeeds? :tar :-czf (node/path data-archive)
+                    :-C (.getParent data) (.getName data))))
+
+(defn discard-data!
+  "Deletes the downloaded data folders."
+  [test]
+  (doseq [node (:nodes test)]
+    (io/delete-file (store/path test node data-archive) true)))
 
 ;; `hooks` come from the workload and the nemesis. Each may have :setup-node and
 ;; :teardown-node. The first may return :env and :test-flags for the server.
@@ -227,9 +246,10 @@
     (node/sh "pkill -CONT -x gossip-worker; " (supervisor/script :resume) "true"))
 
   db/LogFiles
-  (log-files [_ _ _]
+  (log-files [_ test node]
+    (archive-data! test node)
     (into {}
-          (for [name ["gossip-worker.log" "gossip-scan.log" "gossipctl.log"]]
+          (for [name ["gossip-worker.log" "gossip-scan.log" "gossipctl.log" data-archive]]
             [(node/path name) name]))))
 
 (defn db

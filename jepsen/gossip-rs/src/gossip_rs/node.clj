@@ -55,8 +55,22 @@
                                       ^LinkOption/1 (make-array LinkOption 0))]
     @(digest-of-version (str file) (into {} version))))
 
+(defn- require-start!
+  "Returns an installed program's version. If the program cannot start, as after a
+  build for a newer libc, it throws the loader's error."
+  [file name]
+  (let [output (sh (path name) " --version 2>&1 || echo \"(exit code $?)\"")]
+    (when (re-find #"\(exit code \d+\)$" output)
+      (throw (ex-info (str file " cannot start on " c/*host* ": "
+                           (str/replace output "\n" " ")
+                           ". Build it for that system; `make jepsen` does so"
+                           " for the containers")
+                      {})))
+    output))
+
 (defn install!
-  "Installs a program in `dir`, by default under its own name."
+  "Installs a program in `dir`, by default under its own name, and starts it once.
+  Returns its version."
   ([file]
    (install! file (.getName (io/file file))))
   ([file name]
@@ -69,7 +83,7 @@
        (sh "mkdir -p $(dirname " cached "); rm -f " prefix "*")
        (c/su (c/upload (.getCanonicalPath (io/file file)) (str prefix "new")))
        (sh "chmod 755 " prefix "new && mv " prefix "new " cached " && " link))
-     nil)))
+     (require-start! file name))))
 
 (defn install-script!
   "Installs a script of the folder `resources` in `dir`."
@@ -79,7 +93,8 @@
 
 (defn install-gossipctl!
   [test]
-  (install! (programs/beside (:bin test) "gossipctl")))
+  (install! (programs/beside (:bin test) "gossipctl"))
+  nil)
 
 (defn gossipctl
   "A `gossipctl` command, in the tenant of the real workers."

@@ -106,7 +106,7 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
          </head>\n<body>\n<h1><span class={word}>{word}</span> {title}</h1>\n<p class=settings>\n",
         include_str!("html/page.css")
     );
-    for (name, value) in rows {
+    for (name, value) in rows.into_iter().chain(run.origin()) {
         let _ = writeln!(out, "<span><small>{name}</small> {}</span>", escape(&value));
     }
     out.push_str("</p>\n");

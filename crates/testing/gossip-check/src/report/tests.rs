@@ -17,6 +17,8 @@ pub(super) fn run() -> RunInfo {
         seed: 1774,
         schedule_digest: "9f3c000000000000".to_owned(),
         repro: "gossip-verify test --nodes 3 --test-seed 1774".to_owned(),
+        build: None,
+        folder: None,
         stored: true,
     }
 }

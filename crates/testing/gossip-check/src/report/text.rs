@@ -22,6 +22,7 @@ const MAX_TRACES: usize = 3;
 /// The whole report, ending in a line break.
 pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let mut lines = head(run, verdict, ops);
+    lines.extend(run.origin().map(|(label, value)| format!("{label}: {value}")));
     let failures = failures(verdict);
     lines.extend(what_failed(&failures, ops));
     lines.extend(traces(&failures, verdict, ops));

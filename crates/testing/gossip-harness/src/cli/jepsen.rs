@@ -215,6 +215,8 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         seed: note.number("seed")?,
         schedule_digest: note.text("digest")?,
         repro: note.text("command")?,
+        build: folder.build(),
+        folder: note.optional_text("folder")?,
         stored: true,
     };
     let retryable = note.flag("retryable?") && is_clean && verdict.validity != Validity::False;

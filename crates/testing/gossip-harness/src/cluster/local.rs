@@ -1,5 +1,6 @@
 //! The cluster under test: its nodes, their links, and the faults that a nemesis can inject.
 
+mod archive;
 mod changes;
 mod folders;
 mod members;

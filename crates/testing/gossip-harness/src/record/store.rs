@@ -7,6 +7,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 
+/// The file with the output of the tested server's `--version`.
+pub const BUILD_FILE: &str = "build.txt";
+
 /// The folder for the results cannot be created.
 #[derive(Debug, thiserror::Error)]
 #[error("--store {}: {source}", path.display())]
@@ -22,6 +25,12 @@ pub struct Folder {
 }
 
 impl Folder {
+    /// The version and commit of the tested server. Runs of earlier releases did not store them.
+    pub fn build(&self) -> Option<String> {
+        let text = fs::read_to_string(self.file(BUILD_FILE)).ok()?;
+        text.lines().next().map(str::to_owned)
+    }
+
     /// Creates a new folder under `root`.
     ///
     /// # Errors

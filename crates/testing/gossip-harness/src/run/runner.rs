@@ -26,7 +26,7 @@ use crate::load::gate::PauseBarrier;
 use crate::load::workload::{Caller, Duplicates, Kind, Lifecycle, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
 use crate::record::recorder::Recorder;
 use crate::record::result::RunResult;
-use crate::record::store::Folder;
+use crate::record::store::{BUILD_FILE, Folder};
 use crate::run::mutants;
 use crate::run::progress::Progress;
 use crate::run::spec::Spec;
@@ -110,6 +110,7 @@ impl Run {
         folder.write("schedule.edn", &self.schedule.to_edn())?;
         progress.print(&format!("starting {} nodes; results in {}", spec.nodes, folder.path().display()));
         let binary = spec.binary().map_err(anyhow::Error::msg)?;
+        folder.write(BUILD_FILE, &spec.build().map_err(anyhow::Error::msg)?)?;
         let logs = folder.path().to_owned();
         let mutant = spec.mutant.clone().filter(|mutant| mutants::is_node_bug(mutant));
         let older = spec.old_bin.clone();
@@ -180,7 +181,14 @@ impl Run {
         let times = Times::new(seconds, wall);
         store.end(self, &diagnostics, times);
         // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
-        tokio::task::block_in_place(|| store.judge(self, &Recording { ops, truncated: None }, diagnostics, times))
+        tokio::task::block_in_place(|| {
+            let mut outcome = store.judge(self, &Recording { ops, truncated: None }, diagnostics, times)?;
+            if outcome.validity == Validity::False {
+                let errors = cluster.nodes.iter().filter_map(|node| node.archive_data(folder.path()).err());
+                outcome.unwritten.extend(errors.map(|error| format!("{error:#}")));
+            }
+            Ok(outcome)
+        })
     }
 
     /// Reports a node that exited before the load as a failure of the service.

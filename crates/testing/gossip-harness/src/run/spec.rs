@@ -76,6 +76,15 @@ impl Spec {
         Ok(own.with_file_name("gossip-worker"))
     }
 
+    /// The output of the node's `--version`.
+    ///
+    /// # Errors
+    /// The binary does not start.
+    pub fn build(&self) -> Result<String, String> {
+        let output = ask("--worker", &self.binary()?, &["--version"])?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
     /// Checks that the node's binary runs and supports the planted bug. It creates no files.
     ///
     /// # Errors

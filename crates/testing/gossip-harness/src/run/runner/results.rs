@@ -226,7 +226,7 @@ impl Store {
         let verdict = criteria.judge(recording, &mut diagnostics)?.with_diagnostics(diagnostics);
         // An interrupted run has no recorded duration.
         let last = ops.last().map_or(0.0, |op| op.time as f64 / 1e9);
-        let info = info(run, if times.seconds > 0.0 { times.seconds } else { last });
+        let info = info(run, &self.folder, if times.seconds > 0.0 { times.seconds } else { last });
         let report = text(&info, &verdict, ops);
         let logs: Vec<NodeLog> = (0..run.spec.nodes).map(|node| self.log(node_name(node), times.wall)).collect();
         self.put("report.txt", Ok(report.clone()));
@@ -247,7 +247,7 @@ impl Store {
     }
 }
 
-fn info(run: &Run, seconds: f64) -> RunInfo {
+fn info(run: &Run, folder: &Folder, seconds: f64) -> RunInfo {
     let spec = &run.spec;
     RunInfo {
         title: "JEPSEN REPORT".into(),
@@ -259,6 +259,8 @@ fn info(run: &Run, seconds: f64) -> RunInfo {
         seed: spec.seed,
         schedule_digest: run.digest.clone(),
         repro: run.command.clone(),
+        build: folder.build(),
+        folder: Some(folder.path().display().to_string()),
         stored: true,
     }
 }
