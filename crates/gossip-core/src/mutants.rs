@@ -151,6 +151,10 @@ mutants! {
     ChecksumUnchecked = "checksum-unchecked",
     /// Anti-entropy never sends other nodes' metadata (violates invariant G1).
     GossipOwnFactsOnly = "gossip-own-facts-only",
+    /// A node keeps the first value that it receives for each key (violates invariant G1).
+    GossipIgnoresUpdates = "gossip-ignores-updates",
+    /// Pushes and exchanges are sixty times too rare (violates invariant G2).
+    GossipTooRare = "gossip-too-rare",
     /// An older metadata entry overwrites a newer one (violates invariant G1).
     OlderFactOverwrites = "older-fact-overwrites",
     /// Only the driver's initial incarnation number distinguishes a node's restarts (violates invariant G1).

@@ -16,6 +16,8 @@ pub enum Mutant {
     ScanWalksByNames,
     /// Results whose checkpoint was rejected are committed with the next shard
     ScanKeepsRefusedPage,
+    /// A page lists each file, but without its last finding
+    ScanDropsLastFinding,
 }
 
 #[cfg(feature = "mutants")]

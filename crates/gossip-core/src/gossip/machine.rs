@@ -8,6 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use super::api::{Config, Event, Input, Output, Peer};
 use super::message::{Body, Message};
 use super::push::Pushes;
+use super::rules;
 use super::view::{MemberView, View};
 use crate::gossip::facts::{Facts, Invalid};
 use crate::gossip::membership::{Claim, Effect, MAX_ADDRESS, MAX_MEMBERS, Membership, NodeId, Status};
@@ -39,8 +40,10 @@ impl Node {
     }
 
     /// Like [`Node::new`], with a planted bug for mutation testing.
-    pub fn with_bug(config: Config, now: Time, planted: Planted) -> Result<Self, Invalid> {
+    pub fn with_bug(mut config: Config, now: Time, planted: Planted) -> Result<Self, Invalid> {
         check_address(&config.address)?;
+        config.sync_interval *= rules::interval_factor(planted);
+        config.push_interval *= rules::interval_factor(planted);
         let mut random = ChaCha8Rng::seed_from_u64(config.seed);
         let membership = Membership::new(
             config.id,

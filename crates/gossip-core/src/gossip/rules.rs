@@ -12,6 +12,16 @@ pub(super) fn relays_facts(planted: Planted) -> bool {
     !planted.is(Mutant::GossipOwnFactsOnly)
 }
 
+/// A new value replaces the stored one.
+pub(super) fn applies_updates(planted: Planted) -> bool {
+    !planted.is(Mutant::GossipIgnoresUpdates)
+}
+
+/// Metadata is sent at the configured intervals.
+pub(super) fn interval_factor(planted: Planted) -> u32 {
+    if planted.is(Mutant::GossipTooRare) { 60 } else { 1 }
+}
+
 /// Each confirmation shortens a suspicion.
 pub(super) fn counts_confirmations(planted: Planted) -> bool {
     !planted.is(Mutant::SuspicionIgnoresConfirmations)

@@ -34,7 +34,10 @@ impl<'a> Hooks<'a> {
         Ok(page)
     }
 
-    pub(super) fn item(&mut self, item: Item) -> Option<Item> {
+    pub(super) fn item(&mut self, mut item: Item) -> Option<Item> {
+        if mutants::is(Mutant::ScanDropsLastFinding) {
+            item.found.pop();
+        }
         let is_first = !std::mem::replace(&mut self.has_items, true);
         let is_skipped = mutants::is(Mutant::ScanResumesOneKeyLate) && self.is_resumed && is_first;
         (!is_skipped).then_some(item)

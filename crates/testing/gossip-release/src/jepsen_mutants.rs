@@ -23,6 +23,14 @@ use crate::settings::{self, BadInput};
 /// The name of a run without a bug.
 pub(crate) const CONTROL: &str = "control";
 
+/// The argument that selects the bugs of the main properties.
+const PROPERTIES: &str = "properties";
+/// The size of a `lein run test` without options, in which those bugs must be caught.
+const DEFAULT_NODES: usize = 5;
+const DEFAULT_SECONDS: u64 = 60;
+/// The most seeds that such a bug may need.
+const PROPERTY_TRIES: u64 = 3;
+
 const HEADER: &str = "| mutant | workload | nemesis | caught by | seed | seconds | checkers that caught it alone |\n| --- | --- | --- | --- | --- | --- | --- |\n";
 
 /// The result file of a search for planted bugs. `gossip-verify mutants` writes the same format.
@@ -45,6 +53,8 @@ pub(crate) struct Search {
     pub(crate) name: String,
     pub(crate) workload: String,
     pub(crate) nemesis: String,
+    /// Absent in the local tier, which uses three.
+    pub(crate) nodes: Option<usize>,
     /// For a bug, PASS means caught and FAIL means missed.
     pub(crate) verdict: Status,
     /// The guarantees that a run violated.
@@ -98,7 +108,7 @@ impl Search {
 
 /// Implements `tools/jepsen-mutants`.
 pub(crate) fn command(names: &[String]) -> Result<Status> {
-    let known: Vec<String> = plan::jepsen_mutants().map(|bug| bug.name.into()).collect();
+    let known: Vec<String> = plan::jepsen_mutants().map(Planted::label).chain([PROPERTIES.into()]).collect();
     for name in names {
         settings::one_of("mutant", name, &known).map_err(BadInput)?;
     }
@@ -122,7 +132,8 @@ pub(crate) struct Searcher {
 impl Searcher {
     /// A searcher for the bugs with these names, or for all bugs if no name is given.
     pub(crate) fn new(master_seed: String, names: &[String]) -> Result<Searcher> {
-        let is_wanted = |bug: &&Planted| names.is_empty() || names.iter().any(|name| name == bug.name);
+        let selects = |name: &str, bug: &Planted| name == bug.label() || (name == PROPERTIES && bug.property.is_some());
+        let is_wanted = |bug: &&Planted| names.is_empty() || names.iter().any(|name| selects(name, bug));
         Ok(Searcher {
             master_seed,
             bugs: plan::jepsen_mutants().filter(is_wanted).collect(),
@@ -155,7 +166,7 @@ impl Searcher {
             },
         )?;
 
-        let unproven = |bug: &Planted, reason: String| Search { reason, ..undecided(bug.name, bug) };
+        let unproven = |bug: &Planted, reason: String| Search { reason, ..self.undecided(&bug.label(), bug) };
         let search = |runner: &mut Runner, bug: &Planted| match controls.get(&self.control_key(bug)) {
             Some(Status::Pass) if has_seeds(bug) => self.search(runner, bug),
             Some(&control) if has_seeds(bug) => {
@@ -176,7 +187,7 @@ impl Searcher {
 
     /// Runs the control, without a bug. Tries seeds until one has a verdict.
     fn control(&self, runner: &mut Runner, bug: &Planted) -> Search {
-        let mut search = undecided(CONTROL, bug);
+        let mut search = self.undecided(CONTROL, bug);
         for outcome in self.tries(runner, CONTROL, bug) {
             let status = search.note(outcome);
             if status != Status::Unknown {
@@ -188,11 +199,12 @@ impl Searcher {
 
     /// Tries seeds until one catches the bug. The bug counts as missed only if some run had a verdict.
     fn search(&self, runner: &mut Runner, bug: &Planted) -> Search {
-        let mut search = undecided(bug.name, bug);
+        let mut search = self.undecided(&bug.label(), bug);
         let mut decided = false;
         for outcome in self.tries(runner, bug.name, bug) {
+            let is_caught = outcome.outcome.result.as_ref().is_some_and(|result| bug.is_caught_by(result));
             let status = search.note(outcome);
-            if status == Status::Fail && search.violated.iter().any(|id| bug.violates.contains(&id.as_str())) {
+            if status == Status::Fail && is_caught {
                 return Search { verdict: Status::Pass, ..search };
             }
             decided |= status != Status::Unknown;
@@ -200,13 +212,30 @@ impl Searcher {
         if decided && !process::is_interrupted() { Search { verdict: Status::Fail, ..search } } else { search }
     }
 
+    fn undecided(&self, name: &str, bug: &Planted) -> Search {
+        Search {
+            name: name.into(),
+            workload: bug.workload.name().into(),
+            nemesis: bug.nemesis.name().into(),
+            nodes: Some(self.run_of(bug).nodes),
+            verdict: Status::Unknown,
+            violated: Vec::new(),
+            failed_checkers: Vec::new(),
+            reason: "interrupted".into(),
+            seed: None,
+            seconds: 0.0,
+        }
+    }
+
     /// Bugs with the same key share a control run.
-    fn control_key(&self, bug: &Planted) -> (&'static str, Nemesis, u64, Option<u64>) {
-        (bug.workload.name(), bug.nemesis, self.run_of(bug).seconds, bug.interval)
+    fn control_key(&self, bug: &Planted) -> (&'static str, Nemesis, usize, u64, Option<u64>) {
+        let run = self.run_of(bug);
+        (bug.workload.name(), bug.nemesis, run.nodes, run.seconds, bug.interval)
     }
 
     fn run_of(&self, bug: &Planted) -> Run {
-        Run::new(bug.workload.name(), &bug.nemesis.name(), self.seconds.max(bug.min_time_limit))
+        let run = Run::new(bug.workload.name(), &bug.nemesis.name(), self.seconds.max(bug.min_time_limit));
+        if bug.property.is_some() { Run { nodes: DEFAULT_NODES, seconds: DEFAULT_SECONDS, ..run } } else { run }
     }
 
     /// The seeds to try. Each plans the fault that exposes the bug.
@@ -222,14 +251,16 @@ impl Searcher {
             lease_ms: bug.workload.lease_ms(),
         };
         let schedule = |seed: u32| bug.planner(Planner::default()).build(bug.nemesis, seed.into(), shape);
-        bug.useful_seeds((1..).map(seed_for), schedule).take(self.tries as usize).collect()
+        let tries = if bug.property.is_some() { self.tries.min(PROPERTY_TRIES) } else { self.tries };
+        bug.useful_seeds((1..).map(seed_for), schedule).take(tries as usize).collect()
     }
 
     /// A lazy iterator that executes one run for each item consumed.
     fn tries<'a>(&'a self, runner: &'a mut Runner, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
         let (run, interval) = (self.run_of(bug), bug.interval);
         // Controls that differ only in their length or interval have the same seeds, and may run at the same time.
-        let prefix = if name == CONTROL { format!("{CONTROL}-for-{}", bug.name) } else { name.into() };
+        let label = bug.label().replace(':', "-");
+        let prefix = if name == CONTROL { format!("{CONTROL}-for-{label}") } else { label };
         self.seeds(name, bug).into_iter().take_while(|_| !process::is_interrupted()).map(move |seed| {
             let started = Instant::now();
             let worker = format!("{}target/mutants/release/gossip-worker", jepsen::ROOT);
@@ -251,18 +282,4 @@ struct Try {
     seed: u32,
     outcome: Outcome,
     seconds: f64,
-}
-
-fn undecided(name: &str, bug: &Planted) -> Search {
-    Search {
-        name: name.into(),
-        workload: bug.workload.name().into(),
-        nemesis: bug.nemesis.name().into(),
-        verdict: Status::Unknown,
-        violated: Vec::new(),
-        failed_checkers: Vec::new(),
-        reason: "interrupted".into(),
-        seed: None,
-        seconds: 0.0,
-    }
 }

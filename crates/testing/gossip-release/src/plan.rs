@@ -131,7 +131,7 @@ pub(crate) fn feature_runs(seconds: u64) -> [Run; 2] {
 
 /// The bugs that the Jepsen tier must catch.
 pub(crate) fn jepsen_mutants() -> impl Iterator<Item = &'static Planted> {
-    mutants::ALL.iter().filter(|bug| bug.is_for_jepsen())
+    mutants::OF_PROPERTIES.iter().chain(mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()))
 }
 
 /// Derives a seed from the master seed and a run's key alone, so a subset of the matrix uses the same seeds as the full matrix.

@@ -62,7 +62,9 @@
   [test node]
   (let [{:keys [joined? data test-flags]} (state test node)
         test-flags (concat test-flags
-                           (when (and (:mutant test) (not (:harness-mutant? test)))
+                           (when (and (:mutant test)
+                                      (not (:harness-mutant? test))
+                                      (not (:scanner-mutant? test)))
                              ["--mutant" (:mutant test)]))]
     (concat ["--id" node
              "--listen" (str "0.0.0.0:" connection/port)

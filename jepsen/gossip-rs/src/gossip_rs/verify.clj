@@ -94,6 +94,7 @@
     :max-extension-s   how much longer the load may run if the nemesis is late
     :records-syncs?    whether the nodes need disks that can lose power or be slow
     :harness-mutant?   whether the planted bug is in the test, not the program
+    :scanner-mutant?   whether it is in the scanners, not the nodes
     :rules             the version of the pass criteria
     :must-overlap?     whether two node faults must overlap
     :drift-margin-ppm  how early a holder stops relying on its lease

@@ -54,6 +54,25 @@ pub(super) struct Row {
     pub(super) note: String,
 }
 
+/// The ids of the eight main properties, in the order of their rows.
+pub const MAIN_PROPERTIES: [&str; 8] = [
+    "linearizability",
+    "fences",
+    "gossip-convergence",
+    "gossip-speed",
+    "terminal-states",
+    "split-coverage",
+    "exactly-once",
+    "secrets",
+];
+
+/// Those of [`MAIN_PROPERTIES`] whose row says FAIL.
+pub fn failed_properties(verdict: &Verdict) -> Vec<String> {
+    let [main, _] = properties(verdict);
+    let rows = MAIN_PROPERTIES.into_iter().zip(main);
+    rows.filter(|(_, row)| row.status == Status::Fail).map(|(id, _)| id.to_owned()).collect()
+}
+
 /// The eight main properties, and the run's other checks.
 pub(super) fn properties(verdict: &Verdict) -> [Vec<Row>; 2] {
     use Invariant::{G1, G2, S1, S2, S3, S4, S9};

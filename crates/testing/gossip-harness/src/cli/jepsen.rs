@@ -14,8 +14,10 @@ use gossip_proto::errors::{Again, REASONS, Reason};
 use super::options::{self, RunArgs};
 use super::refuse;
 use crate::cluster::logs;
+use crate::load::scan;
 use crate::record::result::{self, RunResult};
 use crate::record::store::Folder;
+use crate::run::mutants;
 use crate::run::runner::Run;
 use crate::run::starvation::{self, Monitor, Period};
 use crate::run::verdict::{Conditions, Criteria, RULES, Steps};
@@ -26,6 +28,9 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         Ok(spec) => spec,
         Err(line) => return refuse(&line),
     };
+    if let Some(mutant) = spec.mutant.as_ref().filter(|mutant| !mutants::can_plant_in_jepsen(mutant)) {
+        return refuse(&format!("--mutant {mutant}: only `gossip-verify test` can plant this bug"));
+    }
     let run = Run::new(spec.clone());
     let or_nil = |number: Option<String>| number.unwrap_or_else(|| "nil".into());
     let planner = spec.planner.version_for(spec.nemesis).filter(|_| spec.replay.is_none());
@@ -45,6 +50,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         format!(":must-overlap? {}", spec.must_overlap()),
         format!(":records-syncs? {}", run.schedule().records_syncs()),
         format!(":harness-mutant? {}", spec.mutant != spec.compiled_mutant().cloned()),
+        format!(":scanner-mutant? {}", spec.mutant.as_deref().is_some_and(scan::is_of_scanner)),
         format!(":max-extension-s {}", spec.max_extension().as_secs()),
         format!(":drift-margin-ppm {}", gossip_check::DRIFT_MARGIN_PPM),
         format!(":lease-lost {}", reasons(|row| row.lease_lost)),

@@ -57,7 +57,7 @@ pub struct MutantArgs {
     /// Only these bugs
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Only the bugs that `make test` looks for
+    /// Only the bugs that `make test-all` looks for
     #[arg(long)]
     quick: bool,
     /// Seeds tried before a bug counts as missed
@@ -141,15 +141,16 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     Ok(specs)
 }
 
-/// Check the binary once, because all runs of a command use the same one.
-fn probe(spec: Option<&Spec>) -> Result<(), String> {
-    spec.map_or(Ok(()), Spec::probe)
+/// Checks the binary once, because all runs of a command use the same one.
+fn probe(specs: &[Spec]) -> Result<(), String> {
+    specs.iter().try_for_each(Spec::check_local)?;
+    specs.first().map_or(Ok(()), Spec::probe)
 }
 
 /// Runs the matrix.
 pub(super) async fn all(args: &AllArgs) -> anyhow::Result<u8> {
     let master = args.test_seed.unwrap_or_else(fresh_seed);
-    let specs = match matrix(args, master).and_then(|specs| probe(specs.first()).map(|()| specs)) {
+    let specs = match matrix(args, master).and_then(|specs| probe(&specs).map(|()| specs)) {
         Ok(specs) => specs,
         Err(line) => return Ok(refuse(&line)),
     };
@@ -368,7 +369,7 @@ async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) 
         seed = next;
         match one(with_seed(seed), stop.clone(), &Progress::quiet()).await {
             Ok(outcome) => {
-                if outcome.result.violated.iter().any(|id| row.violates.contains(&id.as_str())) {
+                if row.is_caught_by(&outcome.result) {
                     return (Search::Caught(outcome.result.violated, outcome.result.failed_checkers), seed);
                 }
                 if outcome.validity == Validity::Unknown {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use gossip_check::judge::{Checker, Validity, Verdict};
-use gossip_check::report::RunInfo;
+use gossip_check::report::{RunInfo, failed_properties};
 use serde::{Deserialize, Serialize};
 
 /// The file's name in a run's folder.
@@ -82,7 +82,10 @@ pub struct RunResult {
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
     pub failed_checkers: Vec<String>,
-    /// The number of comparisons that each check made, by id. `L` is linearizability.
+    /// The main properties whose row in the report says FAIL.
+    #[serde(default)]
+    pub failed_properties: Vec<String>,
+    /// The number of events that could have violated each guarantee, by id. `L` is linearizability.
     pub checks: BTreeMap<String, u64>,
     /// The longest time in which writes were sent and none was acknowledged, in seconds. Absent if no write completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -126,6 +129,7 @@ impl RunResult {
             reasons: reasons(verdict, &violated),
             violated,
             failed_checkers: failed_checkers(&checkers, &verdict.diagnostics.system),
+            failed_properties: failed_properties(verdict),
             retryable: false,
             folder: None,
         }

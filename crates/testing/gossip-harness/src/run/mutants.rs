@@ -11,7 +11,7 @@
 use crate::faults::schedule::{Action, FaultTarget, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::load::workload::Kind;
 use crate::load::{job, lock, scan};
-use crate::record::result::{CONTRACT, DIGEST};
+use crate::record::result::{CONTRACT, DIGEST, RunResult};
 
 /// A planted bug, the run that catches it, and the expected violation.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,9 @@ pub struct Planted {
     pub nemesis: Nemesis,
     /// The run must violate one of these guarantees. `node` is listed only if the bug makes a node stop itself.
     pub violates: &'static [&'static str],
-    /// Whether `make test` checks that this bug is caught.
+    /// For a bug of [`OF_PROPERTIES`], the property whose row must fail.
+    pub property: Option<&'static str>,
+    /// Whether `make test-all` checks that this bug is caught.
     pub always: bool,
     /// The minimum time limit. A shorter run does not reach the fault that exposes the bug.
     pub min_time_limit: u64,
@@ -35,6 +37,18 @@ pub struct Planted {
 }
 
 impl Planted {
+    /// The name of this row in results. A bug can have a row in both tables.
+    pub fn label(&self) -> String {
+        self.property.map_or_else(|| self.name.to_owned(), |property| format!("{property}:{}", self.name))
+    }
+
+    /// Whether a run failed in the way that this bug is known to cause.
+    pub fn is_caught_by(&self, result: &RunResult) -> bool {
+        let fails_its_row =
+            self.property.is_none_or(|property| result.failed_properties.iter().any(|id| id == property));
+        fails_its_row && result.violated.iter().any(|id| self.violates.contains(&id.as_str()))
+    }
+
     /// Whether the Jepsen tier must catch this bug too.
     pub fn is_for_jepsen(&self) -> bool {
         (is_node_bug(self.name) || self.name == lock::IGNORES_FENCE) && self.violates != [CONTRACT]
@@ -61,10 +75,20 @@ impl Planted {
 pub const NO_USEFUL_SEED: &str = "no seed plans the fault that exposes the bug; raise the time limit";
 
 const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'static [&'static str]) -> Planted {
-    Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0, interval: None, needs: None }
+    Planted {
+        name,
+        workload,
+        nemesis,
+        violates,
+        property: None,
+        always: false,
+        min_time_limit: 0,
+        interval: None,
+        needs: None,
+    }
 }
 
-/// A bug in the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
+/// A bug in the scanner. If the scanners notice it and exit, the scan never finishes.
 const fn of_scanner(name: &'static str) -> Planted {
     row(name, Kind::ScanExactlyOnce, Nemesis::None, &["S9", "S6"])
 }
@@ -182,6 +206,22 @@ pub const ALL: &[Planted] = &[
     Planted { min_time_limit: 20, ..row("removal-ends-lease", Kind::Rebalance, Nemesis::None, &["S1"]) },
 ];
 
+const fn of_property(property: &'static str, name: &'static str, violates: &'static [&'static str]) -> Planted {
+    Planted { property: Some(property), ..row(name, Kind::LeaseExclusivity, Nemesis::PauseRandomNode, violates) }
+}
+
+/// For each main property of the report, a bug that fails its row in Jepsen's default run.
+pub const OF_PROPERTIES: &[Planted] = &[
+    of_property("linearizability", "stale-read", &["L", "S2", "S7", "S8"]),
+    of_property("fences", "fence-unchecked", &["S2"]),
+    of_property("gossip-convergence", "gossip-ignores-updates", &["G1"]),
+    of_property("gossip-speed", "gossip-too-rare", &["G2"]),
+    of_property("terminal-states", "done-is-acquirable", &["S3"]),
+    of_property("split-coverage", "split-drops-boundary", &["S4"]),
+    of_property("exactly-once", "scan-resumes-one-key-late", &["S9"]),
+    of_property("secrets", "scan-drops-last-finding", &["S9"]),
+];
+
 /// The nemeses that are not needed to catch any planted bug, each with the reason for keeping it.
 pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
     (
@@ -201,6 +241,11 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
 /// Whether a bug is planted in the nodes, and not in the programs that use them.
 pub fn is_node_bug(name: &str) -> bool {
     !scan::is_of_scanner(name) && !job::is_job_bug(name) && name != lock::IGNORES_FENCE
+}
+
+/// Whether Jepsen can plant a bug. It does so in the nodes and their disks, in `gossip-scan work` and in the lock's storage.
+pub fn can_plant_in_jepsen(name: &str) -> bool {
+    !job::is_job_bug(name) && !["scan-report-reads-orphans", "scan-page-no-sync"].contains(&name)
 }
 
 #[cfg(test)]
@@ -237,6 +282,12 @@ mod tests {
             };
             assert_eq!([1, bug.min_time_limit].map(has_seeds), [false, true], "{}", bug.name);
         }
+    }
+
+    #[test]
+    fn each_main_property_has_a_bug() {
+        let properties: Vec<&str> = OF_PROPERTIES.iter().filter_map(|row| row.property).collect();
+        assert_eq!(properties, gossip_check::report::MAIN_PROPERTIES);
     }
 
     #[test]

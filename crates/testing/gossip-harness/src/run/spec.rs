@@ -90,6 +90,7 @@ impl Spec {
     /// # Errors
     /// A one-line message that identifies the invalid option.
     pub fn probe(&self) -> Result<(), String> {
+        self.check_local()?;
         let binary = self.binary()?;
         let builds = [("--worker", Some(&binary)), ("--old-bin", self.old_bin.as_ref())];
         for (option, build) in builds.into_iter().filter_map(|(option, build)| Some((option, build?))) {
@@ -109,6 +110,16 @@ impl Spec {
             return Err(format!("--worker {}: the gossipctl in the same folder does not run", binary.display()));
         }
         self.probe_mutant()
+    }
+
+    /// Refuses what only Jepsen can run.
+    pub(crate) fn check_local(&self) -> Result<(), String> {
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
+            && self.workload != Kind::ScanExactlyOnce
+        {
+            return Err(format!("--mutant {mutant}: needs --workload scan-exactly-once"));
+        }
+        Ok(())
     }
 
     /// The planted bug that needs a special build. `None` for a bug that the harness injects itself.
@@ -166,11 +177,6 @@ impl Spec {
         }
         if self.nodes == 1 && self.workload == Kind::GossipConvergence {
             return Err(format!("--nodes 1: {workload} needs more than one node; use 3 or 5"));
-        }
-        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
-            && self.workload != Kind::ScanExactlyOnce
-        {
-            return Err(format!("--mutant {mutant}: needs --workload scan-exactly-once"));
         }
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| job::is_job_bug(mutant))
             && self.workload != Kind::JobWithFailures

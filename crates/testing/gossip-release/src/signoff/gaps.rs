@@ -52,13 +52,12 @@ fn missing(tier: Tier, rows: &[&Row]) -> Vec<(&'static str, Vec<String>)> {
     let runs = |runs: &[Run], name: fn(&Run) -> String| -> Vec<String> {
         runs.iter().filter(|run| !rows.iter().any(|row| covers(row, run))).map(name).collect()
     };
-    let bug_name = |bug: &Planted| bug.name.to_owned();
     match tier {
         Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak | Tier::Fuzz => Vec::new(),
         Tier::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
         Tier::Simulation => vec![("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into()))],
-        Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(bug_name).collect()))],
-        Tier::JepsenMutants => vec![("planted bugs", named(plan::jepsen_mutants().map(bug_name).collect()))],
+        Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(Planted::label).collect()))],
+        Tier::JepsenMutants => vec![("planted bugs", named(plan::jepsen_mutants().map(Planted::label).collect()))],
         Tier::Local | Tier::Jepsen => {
             let long_runs = if tier == Tier::Jepsen { &plan::long_runs()[..] } else { &[] };
             let pairs = if tier == Tier::Jepsen { plan::jepsen_matrix(1) } else { plan::matrix(&[], &[], 1) };

@@ -43,7 +43,7 @@ fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
         let note = format!("{}: {prefix}{}", search.workload, search.describe().replace("**", ""));
         Row {
             nemesis: search.nemesis.clone(),
-            nodes: "3".into(),
+            nodes: search.nodes.unwrap_or(3).to_string(),
             seed: search.seed.map(|seed| seed.to_string()).unwrap_or_default(),
             seconds: Some(search.seconds.round() as u64),
             command,

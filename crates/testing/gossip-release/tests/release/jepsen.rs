@@ -283,3 +283,20 @@ fn nightly_fails_for_a_missed_bug_and_is_unknown_without_a_build() {
     checkout.assert_row("jepsen-mutants|entire tier|*|unknown|#|-|the build with planted bugs failed|*");
     checkout.expect(255, "tools/jepsen-mutants");
 }
+
+#[test]
+fn the_bug_of_a_property_must_fail_its_row_in_the_default_run_within_three_seeds() {
+    let checkout = crate::jepsen_stub::checkout();
+    let bugs = gossip_harness::mutants::OF_PROPERTIES;
+    let run = |name| format!("lease-exclusivity.pause-random-node.{name}");
+    for bug in bugs {
+        prepare(&checkout, &run(bug.name), &[crate::jepsen_stub::caught(bug)]);
+    }
+    checkout.expect(0, "tools/jepsen-mutants properties");
+    assert_eq!(calls(&checkout, "--time-limit 60"), 1 + bugs.len());
+    assert_line(&checkout.read(TABLE), "| secrets:scan-drops-last-finding | * | S9 | *");
+
+    prepare(&checkout, &run("scan-drops-last-finding"), &[violation(&["S9"])]);
+    checkout.expect(1, "rm calls; tools/jepsen-mutants secrets:scan-drops-last-finding");
+    assert_eq!(calls(&checkout, "--mutant"), 3);
+}

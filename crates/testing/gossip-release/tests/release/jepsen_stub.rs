@@ -1,5 +1,6 @@
 //! Replaces `jepsen/gossip-rs/bin/run`, which needs containers. It returns prepared result files and exit codes.
 
+use gossip_harness::mutants::Planted;
 use gossip_harness::result::{RunResult, Status};
 
 use crate::checkout::Checkout;
@@ -66,6 +67,7 @@ pub(crate) fn result(verdict: Status) -> RunResult {
         reproduction: String::new(),
         violated: Vec::new(),
         failed_checkers: Vec::new(),
+        failed_properties: Vec::new(),
         checks: [("S1".into(), 12), ("G1".into(), 0)].into(),
         reasons: Vec::new(),
         longest_outage_s: None,
@@ -84,6 +86,13 @@ pub(crate) fn pass() -> String {
 
 pub(crate) fn violation(ids: &[&str]) -> String {
     answer(&RunResult { violated: ids.iter().map(|&id| id.into()).collect(), ..result(Status::Fail) }, 1)
+}
+
+/// The result of a run that catches this bug.
+pub(crate) fn caught(bug: &Planted) -> String {
+    let violated = vec![bug.violates[0].into()];
+    let failed_properties = bug.property.map(str::to_owned).into_iter().collect();
+    answer(&RunResult { violated, failed_properties, ..result(Status::Fail) }, 1)
 }
 
 pub(crate) fn unknown(reason: &str, exit: u8) -> String {

@@ -12,9 +12,9 @@ use crate::jepsen_stub::{self, calls, pass, prepare, violation};
 /// The two Jepsen tiers come from `tools/nightly`. The other tiers would take hours, so their rows are written here.
 fn passed() -> Checkout {
     let checkout = jepsen_stub::checkout();
-    for bug in mutants::ALL {
+    for bug in mutants::ALL.iter().chain(mutants::OF_PROPERTIES) {
         let run = format!("{}.{}.{}", bug.workload.name(), bug.nemesis.name(), bug.name);
-        prepare(&checkout, &run, &[violation(&bug.violates[..1])]);
+        prepare(&checkout, &run, &[jepsen_stub::caught(bug)]);
     }
     checkout.expect(0, "NIGHTLY_OUT=all NIGHTLY_LONG_LIMIT=300 tools/nightly --full-matrix jepsen jepsen-mutants");
     let mut rows = checkout.read("all/rows.tsv");
@@ -56,7 +56,7 @@ fn a_sign_off_with_every_run_is_valid() {
     let checkout = passed();
     checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
     let document = checkout.read("signoff-1.0.0.md");
-    let bugs = mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()).count();
+    let bugs = mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()).count() + mutants::OF_PROPERTIES.len();
     for line in [
         "| verdict | **valid** |",
         concat!("| version of the programs | ", env!("CARGO_PKG_VERSION"), " |"),

@@ -21,6 +21,12 @@
   [test]
   ["--cluster" (connection/endpoints test (:nodes test))])
 
+(defn- mutant-flag
+  [{:keys [mutant scanner-mutant?]}]
+  (if scanner-mutant?
+    ["--mutant" mutant]
+    []))
+
 (defn- on-first-node
   [test & command]
   (c/with-node test (first (:nodes test))
@@ -60,7 +66,8 @@
                                :command ["gossip-scan" "work" flags
                                          "--threads" 1
                                          "--lease" lease-s
-                                         "--max-rate" 0.3]}))
+                                         "--max-rate" 0.3
+                                         (mutant-flag test)]}))
     (swap! state assoc :running scan, :ended? false)
     {:files (edn/read-string truth)}))
 
@@ -170,7 +177,7 @@
      :generator       (load-generator opts state intensive?)
      :final-generator (final-generator state)
      :handlers        (handlers state)
-     :setup-node      (partial setup-node! state intensive?)
+     :setup-node      (partial setup-node! state (or intensive? (:scanner-mutant? opts)))
      :teardown-node   shared/remove!
      :events          (when intensive?
                         (fn [] {:strand-page (:uncommitted @state)}))}))
