@@ -3,6 +3,7 @@
 mod catalog;
 mod disk;
 mod jepsen;
+mod jepsen_options;
 mod many;
 pub mod options;
 mod repeat;

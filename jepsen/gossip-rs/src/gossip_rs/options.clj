@@ -79,6 +79,7 @@
     :validate (from-1-to 3)]
    [nil "--schedule FILE" "Inject the faults of this schedule.edn or executed.edn"
     :id :schedule-file]
+   [nil "--faults LIST" "Only these faults of the schedule, by number from 0, or none"]
    [nil "--system-clock"
     "Skew the kernel's clock. Each node must have its own kernel"]
    [nil "--mutant NAME"
@@ -96,6 +97,8 @@
    [nil "--bin FILE" "The server to test; also set by BIN"
     :default (or (System/getenv "BIN") programs/worker)
     :default-desc "gossip-worker"]
+   [nil "--worker FILE" "The same as --bin"
+    :id :bin]
    [nil "--old-bin FILE" "The older server, with which the nemesis upgrade begins"
     :validate [programs/executable? "is not an executable file"]]
    [nil "--shared FOLDER" "A folder that all nodes share, for scans, locks and pools"
@@ -115,6 +118,18 @@
    [nil "--logging-json" "Write Jepsen's log as JSON"
     :default false]])
 
+(def ^:private local-flags
+  "Accepted so that a line of the local tier runs here too."
+  [[nil "--flood CALLERS" "Ignored: only gossip-verify has a flooding tenant"]
+   [nil "--store FOLDER" "Ignored: the results are in store"
+    :id :local-store]])
+
+(defn- warn-of-local-flags
+  [options]
+  (doseq [[id flag] {:flood "--flood", :local-store "--store"}
+          :when     (id options)]
+    (println (str "Ignoring " flag ", which applies only to gossip-verify"))))
+
 (defn- command-flags
   [command]
   (case command
@@ -126,6 +141,7 @@
             load-flags
             fault-flags
             node-flags
+            local-flags
             [[nil "--result-file FILE"
               "Also write result.json here, with the run's folder"]])
 
@@ -179,6 +195,7 @@
   [command arguments]
   (let [{:keys [options arguments errors]} (parse-arguments command arguments)]
     (some-> (:result-file options) clear-result-file!)
+    (warn-of-local-flags options)
     (cond
       (:help options) options
       (seq errors)    (usage-error! (str/join "\n" errors))

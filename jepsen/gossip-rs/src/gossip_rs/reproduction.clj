@@ -37,6 +37,7 @@
    ["--overlap" (:overlap test)]
    ["--long-faults" (:long-faults test)]
    ["--schedule" (:schedule-file test)]
+   ["--faults" (:faults test)]
    ["--bin" (unless-default (:default-bin test programs/worker) (:bin test))]
    ["--old-bin" (:old-bin test)]
    ["--mutant" (:mutant test)]

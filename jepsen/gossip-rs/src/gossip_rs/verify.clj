@@ -75,6 +75,7 @@
          "--overlap"          (:overlap options)
          "--long-faults"      (:long-faults options)
          "--schedule"         (:schedule-file options)
+         "--faults"           (:faults options)
          "--old-bin"          (:old-bin options)
          "--tls"              (:tls options)
          "--mutant"           mutant

@@ -119,9 +119,9 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     };
     let nemeses: Vec<Nemesis> = match args.nemesis[..] {
         // With `--nodes 3`, the matrix leaves out the nemeses that need five.
-        [] => {
-            Nemesis::matrix().filter(|n| args.common.nodes.is_none_or(|nodes| n.min_nodes() <= nodes.max(3))).collect()
-        }
+        [] => Nemesis::matrix()
+            .filter(|n| args.common.nodes.as_ref().is_none_or(|nodes| n.min_nodes() <= nodes.count().max(3)))
+            .collect(),
         ref names => names.iter().map(|name| options::nemesis(name)).collect::<Result<_, _>>()?,
     };
     if args.jobs == 0 || args.test_count == 0 {

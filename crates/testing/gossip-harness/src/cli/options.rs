@@ -6,7 +6,8 @@ use std::sync::{LazyLock, OnceLock};
 use clap::Args;
 use gossip_check::report::stderr;
 
-use crate::faults::schedule::{Nemesis, Planner, Schedule, node_name};
+use super::jepsen_options::{Concurrency, Nodes, RemoteArgs};
+use crate::faults::schedule::{Nemesis, Planner, Schedule};
 use crate::load::workload::Kind;
 use crate::rng::fresh_seed;
 pub use crate::run::names::{nemeses, nemesis, workload};
@@ -30,7 +31,7 @@ static LEGACY_WORKER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The workload to run; see `gossip-verify list`
-    #[arg(long, env = "GOSSIP_VERIFY_WORKLOAD", default_value = "lease-exclusivity")]
+    #[arg(long, short = 'w', env = "GOSSIP_VERIFY_WORKLOAD", default_value = "lease-exclusivity")]
     pub workload: String,
     /// The faults to inject; a list such as kill,partition alternates them, unless --overlap is set [default: depends on the workload]
     #[arg(long, env = "GOSSIP_VERIFY_NEMESIS")]
@@ -38,31 +39,33 @@ pub struct RunArgs {
     #[command(flatten)]
     pub common: CommonArgs,
     /// The seed for faults and operations [default: random, and printed]
-    #[arg(long)]
+    #[arg(long, alias = "seed")]
     pub test_seed: Option<u64>,
     /// How many runs to make, each with its own seed; stops at the first that does not pass
     #[arg(long, default_value_t = 1)]
     pub test_count: u32,
+    #[command(flatten)]
+    remote: RemoteArgs,
 }
 
 /// The options that `test` and `test-all` share.
 #[derive(Args, Clone, Debug)]
 pub struct CommonArgs {
-    /// The number of nodes: 1, 3 or 5 [default: 3, or 5 if the nemesis needs that many]
-    #[arg(long)]
-    pub nodes: Option<usize>,
+    /// The number of nodes: 1, 3 or 5, or as many names [default: 3, or 5 if the nemesis needs that many]
+    #[arg(long, value_parser = Nodes::parse)]
+    pub(super) nodes: Option<Nodes>,
     /// Seconds of load, not counting recovery and final reads
     #[arg(long, default_value_t = 45)]
     pub time_limit: u64,
-    /// The number of workers
-    #[arg(long, default_value_t = 10)]
-    pub concurrency: usize,
+    /// The number of workers; 2n means two for each node
+    #[arg(long, default_value = "10", value_parser = Concurrency::parse)]
+    concurrency: Concurrency,
     /// The maximum operations per second, over all workers
     #[arg(long, default_value_t = 200.0)]
     pub rate: f64,
-    /// Only these faults of the schedule, by number from 0 [default: all]
-    #[arg(long, value_delimiter = ',')]
-    pub faults: Option<Vec<usize>>,
+    /// Only these faults of the schedule, by number from 0, or none [default: all]
+    #[arg(long, value_delimiter = ',', value_parser = fault_number)]
+    faults: Option<Vec<FaultNumber>>,
     /// The mean length of each fault and of the pause after it, in seconds [default: one to two leases]
     #[arg(long, value_name = "SECONDS", value_parser = interval_ms)]
     pub nemesis_interval: Option<u64>,
@@ -84,11 +87,11 @@ pub struct CommonArgs {
     /// The names by which --schedule refers to the nodes [default: n1, n2, ...]
     #[arg(long, hide = true, value_delimiter = ',')]
     pub node_names: Option<Vec<String>>,
-    /// Plant this bug in every node or scanner; needs a gossip-worker or gossip-scan built with the feature `mutants`
+    /// Plant this bug in every node or scanner; most need a gossip-worker or gossip-scan built with the feature `mutants`
     #[arg(long)]
     pub mutant: Option<String>,
     /// The node's binary [default: gossip-worker next to this program]
-    #[arg(long, env = "GOSSIP_VERIFY_WORKER")]
+    #[arg(long, alias = "bin", env = "GOSSIP_VERIFY_WORKER")]
     pub worker: Option<PathBuf>,
     /// For --nemesis upgrade: the older build that the nodes start with
     #[arg(long)]
@@ -110,6 +113,7 @@ impl RunArgs {
     /// # Errors
     /// A one-line message that identifies the invalid option.
     pub fn spec(&self) -> Result<Spec, String> {
+        self.remote.warn_if_given();
         let workload = workload(&self.workload)?;
         let nemesis = match &self.nemesis {
             Some(names) => nemeses(names)?,
@@ -128,15 +132,16 @@ impl CommonArgs {
     /// # Errors
     /// Same as [`RunArgs::spec`].
     pub fn spec(&self, workload: Kind, nemesis: Nemesis, seed: u64) -> Result<Spec, String> {
+        let nodes = self.nodes.as_ref().map_or(nemesis.default_nodes(), Nodes::count);
         let spec = Spec {
             workload,
             nemesis,
-            nodes: self.nodes.unwrap_or(nemesis.default_nodes()),
+            nodes,
             time_limit: self.time_limit,
-            concurrency: self.concurrency,
+            concurrency: self.concurrency.workers(nodes),
             rate: self.rate,
             seed,
-            faults: self.faults.clone(),
+            faults: self.faults.as_ref().map(|numbers| numbers.iter().flatten().copied().collect()),
             planner: Planner {
                 version: self.planner,
                 interval_ms: self.nemesis_interval,
@@ -161,13 +166,19 @@ impl CommonArgs {
 
     fn read_replay(&self) -> Result<Option<Replay>, String> {
         let Some(path) = &self.schedule else { return Ok(None) };
-        // `Spec::check` rejects a larger cluster.
-        let nodes = self.nodes.unwrap_or(Nemesis::None.default_nodes()).min(5);
-        let names = self.node_names.clone().unwrap_or_else(|| (0..nodes).map(node_name).collect());
-        let schedule = Schedule::read(path, &names, self.concurrency)
+        let nodes = self.nodes.clone().unwrap_or(Nodes::Count(Nemesis::None.default_nodes()));
+        let names = self.node_names.clone().unwrap_or_else(|| nodes.names());
+        let schedule = Schedule::read(path, &names, self.concurrency.workers(nodes.count()))
             .map_err(|error| format!("--schedule {}: {error:#}", path.display()))?;
         Ok(Some(Replay { path: path.clone(), schedule }))
     }
+}
+
+/// An element of `--faults`. It is empty for `none`.
+type FaultNumber = Option<usize>;
+
+fn fault_number(text: &str) -> Result<FaultNumber, std::num::ParseIntError> {
+    if text == "none" { Ok(None) } else { text.parse().map(Some) }
 }
 
 fn interval_ms(seconds: &str) -> Result<u64, String> {
@@ -190,6 +201,20 @@ mod tests {
 
     fn spec(line: &str) -> Result<Spec, String> {
         Line::try_parse_from(std::iter::once("test").chain(line.split_whitespace())).unwrap().run.spec()
+    }
+
+    #[test]
+    fn a_line_of_the_jepsen_tier_means_the_same_run() {
+        let jepsen = "-w lock --nodes a,b,c --concurrency 2n --rate 20.0 --seed 5 --bin x --username admin";
+        let local = "--workload lock --nodes 3 --concurrency 6 --rate 20 --test-seed 5 --worker x";
+        assert_eq!(spec(jepsen).unwrap(), spec(local).unwrap());
+    }
+
+    #[test]
+    fn a_run_without_any_of_its_faults_can_be_repeated() {
+        let run = spec("--faults none").unwrap();
+        assert_eq!(run.faults, Some(Vec::new()));
+        assert_eq!(spec(run.command().trim_start_matches("gossip-verify test")), Ok(run));
     }
 
     #[test]

@@ -296,9 +296,8 @@ impl Spec {
         if self.planner.long_faults {
             line += " --long-faults";
         }
-        if let Some(faults) = &self.faults {
-            let numbers: Vec<String> = faults.iter().map(usize::to_string).collect();
-            line += &format!(" --faults {}", numbers.join(","));
+        if let Some(faults) = self.faults_argument() {
+            line += &format!(" --faults {faults}");
         }
         if let Some(mutant) = &self.mutant {
             line += &format!(" --mutant {}", quoted(mutant.as_ref()));
@@ -316,6 +315,12 @@ impl Spec {
             line += &format!(" --flood {callers}");
         }
         line
+    }
+
+    /// The value of `--faults`, if the run has only some of its faults.
+    pub fn faults_argument(&self) -> Option<String> {
+        let numbers: Vec<String> = self.faults.as_ref()?.iter().map(usize::to_string).collect();
+        Some(if numbers.is_empty() { "none".to_owned() } else { numbers.join(",") })
     }
 
     /// The complete schedule, before `--faults` is applied.
