@@ -7,6 +7,7 @@ mod jepsen_options;
 mod many;
 pub mod options;
 mod repeat;
+mod shrink;
 mod signals;
 mod stored;
 
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 use self::disk::DiskCommand;
 use self::many::{AllArgs, MutantArgs};
 use self::options::{RunArgs, Spec, quoted};
+use self::shrink::ShrinkArgs;
 use self::signals::stop_signal;
 use self::stored::ServeArgs;
 use crate::load::scan;
@@ -72,7 +74,7 @@ pub enum Command {
         folder: PathBuf,
     },
     /// Find the shortest time, fewest workers and fewest faults with which a run still fails
-    Shrink(RunArgs),
+    Shrink(ShrinkArgs),
     /// Serve the stored reports over HTTP
     Serve(ServeArgs),
     /// Check that every planted bug is caught; needs a build with the feature `mutants`
@@ -148,7 +150,7 @@ async fn run(cli: Cli) -> u8 {
         Command::Test { run, repeat } => test(&run, repeat).await,
         Command::TestAll(args) => many::all(&args).await,
         Command::Analyze { folder } => stored::analyze(&folder),
-        Command::Shrink(args) => stored::shrink(&args).await,
+        Command::Shrink(args) => shrink::run(&args).await,
         Command::Serve(args) => stored::serve(&args).await,
         Command::Mutants(args) => many::planted(&args).await,
         Command::Check { file, gossip_bound } => Ok(check(&file, gossip_bound)),

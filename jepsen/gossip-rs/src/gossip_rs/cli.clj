@@ -8,9 +8,12 @@
    [gossip-rs.core :as core]
    [gossip-rs.db :as db]
    [gossip-rs.error :as error]
+   [gossip-rs.options :as options]
+   [gossip-rs.plan :as plan]
    [gossip-rs.remote :as remote]
    [gossip-rs.report :as report]
    [gossip-rs.reproduction :as reproduction]
+   [gossip-rs.shrink :as shrink]
    [gossip-rs.stored :as stored]
    [gossip-rs.verdict :as verdict]
    [gossip-rs.verify :as verify]
@@ -123,6 +126,25 @@
           (print-report (:results (jepsen/analyze! test))))
         (report-crash test (ex-info "it stored no history" {}))))))
 
+(defn- shrink-options
+  "Without a seed, the run is a stored one, and the command line changes its options."
+  [{:keys [test test-seed argv]}]
+  (let [stored (when-not test-seed
+                 (reproduction/arguments (load-stored test)))]
+    (-> (options/parse "shrink" (concat stored (rest argv)))
+        (assoc :test-count 1, :quiet? true))))
+
+(defn- run-candidate!
+  "Prints one line instead of the schedule and the report."
+  [options plan]
+  (let [valid? (binding [*out* (java.io.Writer/nullWriter)]
+                 (run-plan! options plan))]
+    (println (format "%-8s --time-limit %d --concurrency %d --faults %s"
+                     (verdict/label valid?)
+                     (:time-limit options)
+                     (:concurrency options)
+                     (or (:faults options) "(all)")))))
+
 (defn- serve!
   [options]
   (let [run (get-in (cli/serve-cmd) ["serve" :run])]
@@ -135,6 +157,8 @@
     (case command
       "test"     (test! options true)
       "test-all" (test! options false)
+      "shrink"   (shrink/shrink! run-candidate!
+                                 (plan/prepare "test" (shrink-options options)))
       "analyze"  (analyze! (:test options))
       "serve"    (serve! options))
     (catch Throwable e

@@ -52,6 +52,15 @@
              :test-seed (:seed plan)
              :workers (:concurrency options))))
 
+(defn- logging
+  "The history has every operation. Logging them too would flood the terminal."
+  [{:keys [quiet?]}]
+  (let [level (if quiet? :warn :info)]
+    {:overrides {"jepsen.print"        :warn
+                 "jepsen.control.util" :warn
+                 "jepsen"              level
+                 "gossip-rs"           level}}))
+
 (defn gossip-test
   "The test map for these `settings`."
   [opts]
@@ -62,8 +71,7 @@
            opts
            {:concurrency (:threads workload)
             :scan?       (contains? (:handlers workload) :plant)
-            ;; The history has every operation. Logging them too would flood the terminal.
-            :logging     {:overrides {"jepsen.print" :warn}}
+            :logging     (logging opts)
             :remote      (remote/ssh (:addresses opts))
             :os          os/os
             :db          (db/db (concat (:hooks faults) (:hooks workload)))

@@ -12,6 +12,7 @@
 (def commands
   {"test"     "Run one workload under one nemesis, and check the history."
    "test-all" "Run every workload under every nemesis, or those that are named."
+   "shrink"   "Find the smallest run that fails like a stored one, or like a seed."
    "batch"    "Run the commands on standard input, one on each line, in one JVM."
    "analyze"  "Check a stored run again. It needs no nodes."
    "serve"    "Show the stored runs in a browser."})
@@ -156,6 +157,15 @@
             load-flags
             fault-flags
             node-flags)
+
+    "shrink"
+    (concat [[nil "--budget SECONDS" "How long the search may take"
+              :default 900
+              :parse-fn parse-long
+              :validate (from-1-to 604800)]]
+            (command-flags "analyze")
+            (remove #(re-find #"^--(repeat|test-count|result-file) " (second %))
+                    (command-flags "test")))
 
     "batch"
     []

@@ -47,13 +47,17 @@
    ["--system-clock" (:system-clock test)]
    ["--tls" (:tls test)]])
 
-(defn command
-  "The command line for a test map. It omits the password."
+(defn arguments
+  "The arguments of `test` for a test map. They omit the password."
   [test]
-  (->> (for [[flag value] (flags test)
-             :when        value]
-         (if (true? value)
-           flag
-           (str flag " " (shell-quote value))))
-       (concat [(or (:command test) "lein run") "test"])
-       (str/join " ")))
+  (for [[flag value] (flags test)
+        :when        value
+        word         (if (true? value) [flag] [flag (str value)])]
+    word))
+
+(defn command
+  "The command line for a test map."
+  [test]
+  (str/join " " (list* (or (:command test) "lein run")
+                       "test"
+                       (map shell-quote (arguments test)))))

@@ -20,6 +20,10 @@
     verdict
     :crashed))
 
+(defn label
+  [verdict]
+  (labels (normalize verdict)))
+
 (defn exit-code
   [verdict]
   (exit-codes (normalize verdict)))
@@ -46,7 +50,7 @@
   (let [counts (frequencies (map (comp normalize second) runs))]
     (->> (concat (for [[{:keys [workload nemesis seed]} verdict] runs]
                    (format "%-8s %s under %s, seed %s"
-                           (labels (normalize verdict)) workload nemesis seed))
+                           (label verdict) workload nemesis seed))
                  [(format "%d of %d runs failed; %d unknown, %d crashed"
                           (counts false 0) (count runs)
                           (counts :unknown 0) (counts :crashed 0))])

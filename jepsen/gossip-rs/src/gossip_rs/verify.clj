@@ -123,6 +123,15 @@
       (.close (.getOutputStream process))
       (.waitFor process))))
 
+(defn start-shrinker!
+  "Starts a search for a smaller run. See `gossip-rs.shrink`."
+  ^Process [{:keys [budget], :as options}]
+  (let [command (into [programs/verifier "shrink" "--external" (str "--budget=" budget)]
+                      (plan-flags options))]
+    (-> (ProcessBuilder. ^java.util.List command)
+        (.redirectErrorStream true)
+        (.start))))
+
 (defn check!
   "Checks the history in a run's folder, adds `findings`, and writes the reports.
   Returns the :report as text, and the :verdict."

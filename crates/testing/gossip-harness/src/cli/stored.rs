@@ -1,4 +1,4 @@
-//! The commands `analyze`, `shrink` and `serve`.
+//! The commands `analyze` and `serve`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,16 +9,12 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use clap::Args;
-use gossip_check::judge::Validity;
-use gossip_check::report::{stderr, stdout};
+use gossip_check::report::stdout;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use tokio::sync::watch;
 
-use super::options::{RunArgs, Spec};
 use super::signals::stop_signal;
-use super::{one, print_outcome, refuse};
-use crate::run::progress::Progress;
+use super::{print_outcome, refuse};
 use crate::run::runner;
 
 /// The options of `serve`.
@@ -40,90 +36,6 @@ pub(super) fn analyze(folder: &Path) -> Result<u8> {
     };
     print_outcome(&outcome);
     Ok(outcome.validity.exit_code())
-}
-
-/// Tries smaller runs as long as they still fail. Each candidate gets several attempts, because timing varies.
-pub(super) async fn shrink(args: &RunArgs) -> Result<u8> {
-    let mut spec = match args.spec().and_then(|spec| spec.probe().map(|()| spec)) {
-        Ok(spec) => spec,
-        Err(line) => return Ok(refuse(&line)),
-    };
-    let stop = stop_signal()?;
-    let Some(wanted) = failure(&spec, None, &stop).await else {
-        if *stop.borrow() {
-            stdout::line("interrupted before any run failed");
-            return Ok(Validity::Unknown.exit_code());
-        }
-        stdout::line(format_args!("nothing to shrink: the run did not fail in {TRIES} attempts\n  {}", spec.command()));
-        return Ok(Validity::True.exit_code());
-    };
-    stdout::line(format_args!("violates {}: {}", wanted.join(" "), spec.command()));
-    while let Some(smaller) = smaller_that_fails(&spec, &wanted, &stop).await {
-        stdout::line(format_args!("still fails: {}", smaller.command()));
-        spec = smaller;
-    }
-    let end = if *stop.borrow() { "Interrupted; the smallest failing run so far" } else { "The smallest failing run" };
-    stdout::line(format_args!("\n{end}:\n  {}", spec.command()));
-    Ok(Validity::False.exit_code())
-}
-
-/// The number of attempts for each candidate.
-const TRIES: u32 = 3;
-
-/// The guarantees that a failing run violates. With `wanted`, a failure counts only if it violates one of those.
-async fn failure(spec: &Spec, wanted: Option<&[String]>, stop: &watch::Receiver<bool>) -> Option<Vec<String>> {
-    for _ in 0..TRIES {
-        if *stop.borrow() {
-            return None;
-        }
-        match one(spec.clone(), stop.clone(), &Progress::quiet()).await {
-            Ok(outcome) if outcome.validity == Validity::False => {
-                let found = outcome.result.violated;
-                if wanted.is_none_or(|wanted| wanted.iter().any(|id| found.contains(id))) {
-                    return Some(found);
-                }
-            }
-            Ok(_) => {}
-            // A harness error does not show whether the smaller run still fails.
-            Err(error) => stderr::line(format_args!("gossip-verify: {error:#}")),
-        }
-    }
-    None
-}
-
-async fn smaller_that_fails(spec: &Spec, wanted: &[String], stop: &watch::Receiver<bool>) -> Option<Spec> {
-    for candidate in smaller(spec) {
-        if candidate.check().is_ok() && failure(&candidate, Some(wanted), stop).await.is_some() {
-            return Some(candidate);
-        }
-    }
-    None
-}
-
-/// Smaller runs, most promising first: less time, fewer workers, fewer faults, and then each single fault removed.
-fn smaller(spec: &Spec) -> Vec<Spec> {
-    let faults = spec.kept_faults(spec.schedule().faults());
-    let mut candidates = vec![
-        Spec { time_limit: spec.time_limit / 2, ..spec.clone() },
-        Spec { time_limit: spec.time_limit * 3 / 4, ..spec.clone() },
-        Spec { concurrency: spec.concurrency / 2, ..spec.clone() },
-        Spec { concurrency: spec.concurrency.saturating_sub(1), ..spec.clone() },
-    ];
-    let without = |from: usize, to: usize| {
-        let kept = faults[..from].iter().chain(&faults[to..]).copied().collect();
-        Spec { faults: Some(kept), ..spec.clone() }
-    };
-    let mut stretch = faults.len().div_ceil(2);
-    while stretch > 0 {
-        candidates.extend((0..faults.len()).step_by(stretch).map(|at| without(at, (at + stretch).min(faults.len()))));
-        stretch = if stretch == 1 { 0 } else { stretch.div_ceil(2) };
-    }
-    for candidate in &mut candidates {
-        let planned = candidate.schedule().faults();
-        candidate.faults.iter_mut().for_each(|faults| faults.retain(|fault| *fault < planned));
-    }
-    candidates.retain(|candidate| candidate != spec);
-    candidates
 }
 
 /// Serves the stored runs over HTTP until a signal arrives.
