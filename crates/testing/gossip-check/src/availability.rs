@@ -29,7 +29,7 @@ impl Outage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
     /// The fault's name.
-    pub fault: &'static str,
+    pub fault: String,
     pub nodes: Vec<String>,
     /// When the fault began.
     pub from: i64,
@@ -64,7 +64,7 @@ impl Availability {
             let overlapping = outages.iter().filter(|o| step.iter().any(|span| span.overlaps(o.from, o.to)));
             let times: Option<Vec<i64>> = step.iter().map(|span| health.recovery_time(span)).collect();
             Some(Recovery {
-                fault: first.title(),
+                fault: first.title().to_owned(),
                 nodes,
                 from: first.from,
                 outage: overlapping.map(Outage::length).max().unwrap_or(0),

@@ -18,6 +18,8 @@ pub enum Effect {
     PausesNode,
     /// Both the start op and the stop op restart the node.
     RestartsNode,
+    /// The node may be unreachable or unresponsive. Only a [custom](Fault::Custom) step has this effect.
+    InterruptsNode,
     /// The node leaves the group, and the stop op adds it again.
     RemovesNode,
     /// Messages between nodes are lost or delayed.
@@ -39,12 +41,16 @@ impl Effect {
     /// The effects that keep a node from exchanging messages with its peers.
     pub const DISCONNECTING: [Effect; 3] = [Effect::StopsNode, Effect::PausesNode, Effect::CutsLinks];
 
+    /// The effects that a [custom](Fault::Custom) step can declare.
+    pub const DECLARABLE: [Effect; 2] = [Effect::RestartsNode, Effect::InterruptsNode];
+
     /// The keyword in `gossip-verify catalog`.
     pub fn name(self) -> &'static str {
         match self {
             Effect::StopsNode => "stops-node",
             Effect::PausesNode => "pauses-node",
             Effect::RestartsNode => "restarts-node",
+            Effect::InterruptsNode => "interrupts-node",
             Effect::RemovesNode => "removes-node",
             Effect::CutsLinks => "cuts-links",
             Effect::LosesData => "loses-data",
@@ -58,7 +64,7 @@ impl Effect {
 }
 
 macro_rules! faults {
-    ($($fault:ident: $name:literal, $start:literal, $stop:literal, [$($effect:ident),+];)*) => {
+    ($($fault:ident: $name:literal, $start:literal, $stop:literal, [$($effect:ident),*];)*) => {
         /// A kind of fault.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Fault {
@@ -83,7 +89,7 @@ macro_rules! faults {
             }
 
             pub const fn effects(self) -> &'static [Effect] {
-                match self { $(Fault::$fault => &[$(Effect::$effect),+],)* }
+                match self { $(Fault::$fault => &[$(Effect::$effect),*],)* }
             }
         }
     };
@@ -105,6 +111,8 @@ faults! {
     KillScanner: "kill-scanner", "kill-scanner", "start-scanner", [DisruptsScanners];
     PauseScanner: "pause-scanner", "pause-scanner", "resume-scanner", [DisruptsScanners];
     CutScanners: "cut-scanners", "cut-scanners", "mend-scanners", [DisruptsScanners, DisruptsClients];
+    // A step that a Clojure nemesis executes. Its value has its `:name`, `:nodes` and `:effects`, which end with the step.
+    Custom: "custom", "custom", "heal", [];
 }
 
 impl Fault {
@@ -113,9 +121,9 @@ impl Fault {
         Fault::ALL.iter().copied().find(|fault| fault.start() == f)
     }
 
-    /// The faults that a schedule can contain.
+    /// The built-in faults that a schedule can contain.
     pub fn scheduled() -> impl Iterator<Item = Fault> {
-        Fault::ALL.iter().copied().filter(|fault| !fault.has(&[Effect::DisruptsScanners]))
+        Fault::ALL.iter().copied().filter(|fault| *fault != Fault::Custom && !fault.has(&[Effect::DisruptsScanners]))
     }
 
     /// Whether the fault has any of these effects.
@@ -137,6 +145,16 @@ pub fn starts(f: &str, effects: &[Effect]) -> bool {
 /// Whether an op with this `:f` stops a fault that has any of these effects. [`HEAL`] is not included.
 pub fn stops(f: &str, effects: &[Effect]) -> bool {
     Fault::ALL.iter().any(|fault| fault.stop() == f && fault.has(effects))
+}
+
+pub(crate) fn is_custom(op: &Op) -> bool {
+    op.f == Fault::Custom.start()
+}
+
+/// Whether this op is a custom step that declares any of these effects.
+pub(crate) fn declares(op: &Op, effects: &[Effect]) -> bool {
+    let declared = op.value.get("effects").and_then(Value::items).unwrap_or_default();
+    is_custom(op) && effects.iter().any(|effect| declared.iter().any(|other| other.name() == Some(effect.name())))
 }
 
 /// The nodes that a nemesis op names, as `["n1" "n2"]` or as `{:node "n1"}`. A planned `[:leader "n1"]` names no node.

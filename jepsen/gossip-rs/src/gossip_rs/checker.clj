@@ -42,6 +42,7 @@
   (let [skipped (findings/scan-skipped history)]
     (-> (findings/findings ks results history)
         (update :doubts into inherited-doubts)
+        (update :doubts into (findings/custom-doubts schedule history))
         (assoc :steps (findings/steps schedule history)
                :zero-ms (some :zero-ms history)
                :scan? (and scan? (not skipped))

@@ -13,6 +13,7 @@
    [gossip-rs.cluster :as cluster]
    [gossip-rs.nemesis.client :as client]
    [gossip-rs.nemesis.clock :as clock]
+   [gossip-rs.nemesis.custom :as custom]
    [gossip-rs.nemesis.disk :as disk]
    [gossip-rs.nemesis.heal :as heal]
    [gossip-rs.nemesis.membership :as membership]
@@ -33,7 +34,8 @@
    disk/package
    process/package
    membership/package
-   upgrade/package])
+   upgrade/package
+   custom/package])
 
 (defn resolve-targets
   "Replaces each role in a step's value with one of the `nodes`:

@@ -4,6 +4,7 @@
    [clojure.java.io :as io]
    [clojure.string :as str]
    [clojure.tools.cli :as tools.cli]
+   [gossip-rs.custom :as custom]
    [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.programs :as programs]
    [gossip-rs.verify :as verify]
@@ -243,7 +244,9 @@
          (when (test-command? command)
            [(table "Workloads:" (for [name (workload/names)]
                                   [name (workload/description name)]))
-            (table "Nemeses:" (nemesis-rows))
+            (table "Nemeses:" (concat (nemesis-rows)
+                                      (for [name (custom/names)]
+                                        [name (custom/description name)])))
             "A run flushes the nodes' iptables rules, and removes their /opt/gossip."])
          [(str "Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN, 254 bad arguments, 255 crash."
                " Of several runs, the worst counts.")])

@@ -5,6 +5,7 @@
    [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.containers :as containers]
+   [gossip-rs.custom :as custom]
    [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.programs :as programs]
    [gossip-rs.random :as random]
@@ -105,7 +106,8 @@
   (or (as-list nemesis)
       (if (= "test" command)
         [nil]
-        (map :name (remove :needs-old-bin? (:nemeses (verify/catalog)))))))
+        (concat (map :name (remove :needs-old-bin? (:nemeses (verify/catalog))))
+                (custom/names)))))
 
 (def ^:private max-operations
   "A run has at most 10,000 root shards. Beyond this, their histories would get too

@@ -12,6 +12,7 @@
   {:workload      (:workload test)
    :criteria      (verify/criteria (:workload test))
    :nemesis       (:nemesis-name test)
+   :planned-as    (:planned-as test)
    :nodes         (vec (:nodes test))
    :concurrency   (:workers test (:concurrency test))
    :seed          (:test-seed test)

@@ -7,6 +7,7 @@
    [clojure.java.shell :as shell]
    [clojure.string :as str]
    [clojure.walk :as walk]
+   [gossip-rs.custom :as custom]
    [gossip-rs.error :as error]
    [gossip-rs.programs :as programs])
   (:import
@@ -28,7 +29,8 @@
     (str programs/verifier " is older than this checkout. Run `make build`")
     (-> (str/trim err)
         (str/replace #"^gossip-verify: " "")
-        (str/replace "--worker" "--bin"))))
+        (str/replace "--worker" "--bin")
+        (str/replace #"(?s)^--nemesis .*valid: .*" #(str/join ", " (cons % (custom/names)))))))
 
 (defn- output
   [& arguments]
@@ -63,7 +65,7 @@
   [{:keys [nodes mutant], :as options}]
   (for [[flag value]
         {"--workload"         (criteria (:workload options))
-         "--nemesis"          (:nemesis options)
+         "--nemesis"          (custom/planned-as (:nemesis options))
          "--nodes"            (count nodes)
          "--node-names"       (str/join "," nodes)
          "--time-limit"       (:time-limit options)
@@ -90,6 +92,7 @@
   "Plans a run, or throws a usage error. The plan has:
 
     :workload :nemesis :seed :digest :planner :lease-ms
+    :planned-as        the nemesis as `gossip-verify` knows it
     :schedule          the nemesis's steps
     :beginnings        for each step that ends a fault, the step that began it
     :max-extension-s   how much longer the load may run if the nemesis is late
@@ -106,7 +109,8 @@
   (let [names (zipmap (map #(str "n" (inc %)) (range)) nodes)]
     (-> (edn/read-string (apply output "plan" (plan-flags options)))
         (assoc :workload workload)
-        (update :schedule (partial walk/postwalk-replace names)))))
+        (update :schedule (partial walk/postwalk-replace names))
+        (custom/complete-plan options (:declarable-effects (catalog))))))
 
 (defn schedule-text
   "A schedule as it is stored and printed, with one step on each line."

@@ -6,6 +6,7 @@
    [clojure.test :refer [are deftest is]]
    [gossip-rs.cli :as cli]
    [gossip-rs.containers :as containers]
+   [gossip-rs.custom :as custom]
    [gossip-rs.fixtures :as fixtures]
    [gossip-rs.main :as main]
    [gossip-rs.options :as options]
@@ -51,7 +52,8 @@
 
 (deftest test-all-covers-every-workload-and-every-nemesis-of-one-build
   (let [nemeses #(map :nemesis (:plans (prepare (str "test-all -w full-lifecycle --nodes " %))))
-        all     (remove #{"upgrade"} (map :name (:nemeses (verify/catalog))))]
+        all     (concat (remove #{"upgrade"} (map :name (:nemeses (verify/catalog))))
+                        (custom/names))]
     (is (= all (nemeses 5)))
     (is (= (remove #{"partition-ring"} all) (nemeses 3))))
   (is (= (workload/names) (map :workload (:plans (prepare "test-all --nemesis kill")))))
@@ -66,6 +68,27 @@
               (map (juxt :workload :nemesis)))))
   (is (re-find #"--workload nonsense" (prepare "test-all -w lock -w nonsense")))
   (is (re-find #"nonsense" (prepare "test-all --nemesis none --nemesis nonsense"))))
+
+(deftest custom-nemeses-take-turns-and-a-stored-schedule-repeats-them
+  (let [[plan] (:plans (prepare "test --nodes 3 --nemesis rolling-restart,kill,admin"))]
+    (is (= "kill-random-node,admin,rolling-restart" (:nemesis plan)))
+    (is (= [["admin" ["n1"]] ["rolling-restart" ["n1"]]
+            ["admin" ["n2"]] ["rolling-restart" ["n2"]]]
+           (->> (filter custom/step? (:schedule plan))
+                (map (comp (juxt :name :nodes) :value))
+                (take 4))))
+    (fixtures/with-folder
+      (fn [folder]
+        (let [file    (doto (io/file folder "schedule.edn")
+                        (spit (verify/schedule-text (:schedule plan))))
+              [again] (:plans (prepare (str "test --nodes 3 --schedule " file)))]
+          (is (= (select-keys plan [:nemesis :schedule])
+                 (select-keys again [:nemesis :schedule]))))))))
+
+(deftest only-a-custom-nemesis-without-effects-may-overlap
+  (is (map? (prepare "test --nemesis combined,admin")))
+  (is (re-find #"not overlap" (prepare "test --nemesis combined,rolling-restart")))
+  (is (re-find #"name one of admin" (prepare "test --nemesis custom"))))
 
 (deftest a-batch-continues-after-a-bad-line
   (let [code   (atom nil)

@@ -61,6 +61,22 @@
       (is (every? (nemesis/fs nemesis) (cons start stop)) (str start))
       (is (some #(contains? (:start %) start) perf) (str start)))))
 
+(deftest the-readmes-example-nemesis-restarts-its-node
+  (is (str/includes? (slurp "README.md")
+                     (slurp "src/gossip_rs/nemesis/custom/rolling_restart.clj")))
+  (let [up?     (atom true)
+        respond (fn [command]
+                  (when (str/includes? command "pkill -TERM")
+                    (reset! up? false))
+                  (when @up?
+                    (running command)))
+        [step]  (:schedule (verify/plan {:nodes nodes, :nemesis "rolling-restart"}))]
+    (with-nodes {} respond
+      (fn [test commands]
+        (is (nil? (:error (invoke test (:f step) (:value step)))))
+        (is (re-find #"(?s)pkill -TERM.*start-stop-daemon.*--id n1" (str/join @commands)))
+        (is (empty? (gdb/nodes-where test :died?)))))))
+
 (deftest a-step-that-targets-a-role-hits-a-node-that-has-it
   (let [resolve #(gnemesis/resolve-targets %1 nodes (constantly %2))]
     (is (= {:cut [:isolate "n3"], :how :drop}

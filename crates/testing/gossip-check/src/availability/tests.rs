@@ -212,7 +212,8 @@ fn a_node_must_catch_up_within_five_seconds() {
 fn each_fault_has_its_outage_and_recovery_time() {
     let history = with(KILL_ONE).outage(1_000, 1_400).nemesis(2_000, "start").status(2_700, "n1", 1_400, r#""n2""#);
     let availability = history.nemesis(3_000, r#"pause :value ["n2"]"#).verdict(3, &[]).availability;
-    let found: Vec<_> = availability.recoveries.iter().map(|found| (found.fault, found.outage, found.time)).collect();
+    let found: Vec<_> =
+        availability.recoveries.iter().map(|found| (found.fault.as_str(), found.outage, found.time)).collect();
     assert_eq!(found, [("kill", 400 * MS, Some(700 * MS)), ("pause", 0, None)]);
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn terms(ops: &[Op]) -> Vec<Term<'_>> {
         }
         terms.extend(leader.map(|leader| Term { leader, term, from: op.time, to: i64::MAX }));
     }
-    for span in spans(ops).iter().filter(|span| span.fault.has(&[Effect::StopsNode])) {
+    for span in spans(ops).iter().filter(|span| span.has(&[Effect::StopsNode])) {
         for term in terms.iter_mut().filter(|term| span.node.as_ref() == Some(&term.leader) && term.from < span.from) {
             term.to = term.to.min(span.from);
         }

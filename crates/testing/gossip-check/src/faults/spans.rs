@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{Effect, Fault, HEAL, completes, starts, stops, sync_delay, targets};
+use super::{Effect, Fault, HEAL, completes, declares, is_custom, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Process, Value, name};
 
 /// One fault on one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Span<'a> {
     pub(crate) fault: Fault,
-    /// `None` for a fault of workers or scanners.
+    /// `None` for a fault of workers or scanners, and for a custom step without effects.
     pub(crate) node: Option<Name<'a>>,
     /// The record of what the step did. The spans of one step share it.
     pub(crate) op: &'a Op,
@@ -22,6 +22,11 @@ pub(crate) struct Span<'a> {
 }
 
 impl<'a> Span<'a> {
+    /// Whether the fault has any of these effects, by its kind or by its declaration.
+    pub(crate) fn has(&self, effects: &[Effect]) -> bool {
+        self.fault.has(effects) || declares(self.op, effects)
+    }
+
     pub(crate) fn overlaps(&self, from: i64, to: i64) -> bool {
         self.from <= to && from <= self.to
     }
@@ -42,8 +47,11 @@ impl<'a> Span<'a> {
     }
 
     /// The fault's name in reports.
-    pub(crate) fn title(&self) -> &'static str {
-        if is_of_workers(self.op) { "pause-workers" } else { self.fault.name() }
+    pub(crate) fn title(&self) -> &'a str {
+        if is_of_workers(self.op) {
+            return "pause-workers";
+        }
+        self.op.value.get("name").and_then(Value::name).unwrap_or(self.fault.name())
     }
 
     fn is_stopped_by(&self, stop: &Op) -> bool {
@@ -74,10 +82,13 @@ pub(crate) fn spans(ops: &[Op]) -> Vec<Span<'_>> {
             let mut nodes: Vec<Option<Name<'_>>> = nodes.into_iter().map(Some).collect();
             // Scanners share their links with all other clients, so a cut is a client fault of the nodes that it lists.
             let cuts_clients = fault.has(&[Effect::DisruptsClients]) && !nodes.is_empty();
-            if is_of_workers(last) || fault.has(&[Effect::DisruptsScanners]) && !cuts_clients {
+            let is_harmless = is_custom(last) && !declares(last, &Effect::DECLARABLE);
+            if is_of_workers(last) || is_harmless || fault.has(&[Effect::DisruptsScanners]) && !cuts_clients {
                 nodes = vec![None];
             }
-            let to = if fault.has(&[Effect::RestartsNode]) { last.time } else { i64::MAX };
+            // A custom step that failed may have left its nodes down.
+            let is_over = is_harmless || (is_custom(last) && !last.has_failed());
+            let to = if is_over || fault.has(&[Effect::RestartsNode]) { last.time } else { i64::MAX };
             let span = |node| Span { fault, node, op: last, from: first.time, to };
             spans.extend(nodes.into_iter().filter(|_| last.reason().as_deref() != Some("skipped")).map(span));
             continue;
@@ -127,7 +138,7 @@ fn links(op: &Op) -> Vec<[Name<'_>; 2]> {
 }
 
 /// The nodes of a step. A partition affects the nodes that lose the most links, such as the smaller half.
-fn affected(op: &Op) -> Vec<Name<'_>> {
+pub(crate) fn affected(op: &Op) -> Vec<Name<'_>> {
     let mut lost: BTreeMap<Name<'_>, usize> = BTreeMap::new();
     for node in links(op).into_iter().flatten() {
         *lost.entry(node).or_default() += 1;

@@ -95,7 +95,7 @@ pub(super) fn windows<'n>(
 
 fn healthy_from(span: &Span<'_>, writes: &Writes<'_, '_>, health: &Health<'_>) -> i64 {
     let serves = health.serves_again(span).unwrap_or(i64::MAX);
-    if !span.fault.has(&[Effect::RemovesNode]) {
+    if !span.has(&[Effect::RemovesNode]) {
         let disk = health.disk_time(span.node.as_deref().as_slice(), a2::RECOVERY_SYNCS, span.to, serves);
         return serves.min(span.to.saturating_add(a2::BOUND + disk));
     }
@@ -106,22 +106,22 @@ fn healthy_from(span: &Span<'_>, writes: &Writes<'_, '_>, health: &Health<'_>) -
 
 /// Whether the fault keeps these nodes from being a healthy majority that clients can reach.
 fn breaks(span: &Span<'_>, majority: &[&str], terms: &[Term<'_>]) -> bool {
-    if span.fault.has(&[Effect::CutsLinks]) {
+    if span.has(&[Effect::CutsLinks]) {
         return span.links().iter().any(|link| link.iter().all(|node| majority.contains(&&node[..])));
     }
     // The other nodes redirect clients to a leader that they cannot reach.
     let leads = |term: &Term<'_>| {
         span.node.as_ref() == Some(&term.leader) && span.overlaps(term.from.saturating_sub(SETTLING), term.to)
     };
-    let hides_leader = span.fault.has(&[Effect::DisruptsClients]) && (terms.is_empty() || terms.iter().any(leads));
+    let hides_leader = span.has(&[Effect::DisruptsClients]) && (terms.is_empty() || terms.iter().any(leads));
     hides_leader || span.node.as_deref().is_some_and(|node| majority.contains(&node))
 }
 
 pub(super) fn bound(health: &Health<'_>, majority: &[&str], part: Outage) -> i64 {
-    let silencing = [Effect::PausesNode, Effect::CutsLinks, Effect::DisruptsClients];
+    let silencing = [Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks, Effect::DisruptsClients];
     let faults = || health.spans.iter().filter(|span| disables(span));
     let active = faults().filter(|span| span.overlaps(part.from, part.to));
-    let silent: BTreeSet<_> = active.filter(|span| span.fault.has(&silencing)).map(|span| &span.node).collect();
+    let silent: BTreeSet<_> = active.filter(|span| span.has(&silencing)).map(|span| &span.node).collect();
     // Slow disks alone are no reason for an election.
     let may_elect = faults().any(|span| span.overlaps(part.from.saturating_sub(a2::BOUND), part.to));
     let syncs = COMMIT_SYNCS + if may_elect { ELECTION_SYNCS } else { 0 };

@@ -29,7 +29,7 @@ pub(crate) fn check(
 ) -> Tally {
     let mut tally = Tally::default();
     let faults: Vec<&Span<'_>> = health.spans.iter().filter(|span| disables(span)).collect();
-    for span in health.spans.iter().filter(|span| impairs(span) && !span.fault.has(&[Effect::RemovesNode])) {
+    for span in health.spans.iter().filter(|span| impairs(span) && !span.has(&[Effect::RemovesNode])) {
         let needed = health.committed(span.to);
         for probe in health.probes_after(span) {
             // The node's next fault has a check of its own.
@@ -121,7 +121,7 @@ fn undisturbed_from(span: &Span<'_>, faults: &[&Span<'_>], nodes: usize, time: i
             active.iter().filter(|any| any.overlaps(other.to, other.to)).map(|any| &any.node).collect();
         faulty.sort_unstable();
         faulty.dedup();
-        other.fault.has(&[Effect::CutsLinks, Effect::RemovesNode]) || 2 * faulty.len() >= nodes
+        other.has(&[Effect::CutsLinks, Effect::RemovesNode]) || 2 * faulty.len() >= nodes
     };
     active.iter().filter(|other| delays(other)).map(|other| other.to).fold(span.to, i64::max)
 }

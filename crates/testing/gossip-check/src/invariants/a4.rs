@@ -31,7 +31,9 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
         let margin = MARGIN + stall(asked.saturating_sub(2 * MARGIN), answered.saturating_add(2 * MARGIN));
         let (before, after) = (asked.saturating_sub(margin), answered.saturating_add(margin));
         let is_ending = |(span, repair): &(&Span<'_>, i64)| {
-            span.fault.has(&[Effect::PausesNode, Effect::CutsLinks]) && *repair <= after && before <= span.to
+            span.has(&[Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks])
+                && *repair <= after
+                && before <= span.to
         };
         if faults.iter().any(is_ending) {
             continue;
@@ -62,12 +64,15 @@ fn acknowledgement(ops: &[Op], entry: i64) -> Option<usize> {
 
 /// Whether the fault certainly keeps a member from running.
 fn halts(span: &Span<'_>) -> bool {
-    let is_certain = !span.op.has_failed() && !span.fault.has(&[Effect::RemovesNode]);
-    is_certain && span.fault.has(&[Effect::StopsNode, Effect::PausesNode])
+    let is_certain = !span.op.has_failed() && !span.has(&[Effect::RemovesNode]);
+    is_certain && span.has(&[Effect::StopsNode, Effect::PausesNode])
 }
 
 /// The time of the first record that may have ended the fault. The span lasts until a repair is complete.
 fn repair_start(ops: &[Op], span: &Span<'_>) -> i64 {
+    if span.has(&[Effect::InterruptsNode]) {
+        return span.from;
+    }
     let later = &ops[ops.partition_point(|op| op.index <= span.op.index)..];
     let may_end = |op: &&Op| {
         let starts_nodes = halts(span) && stops(&op.f, &[Effect::StopsNode]);

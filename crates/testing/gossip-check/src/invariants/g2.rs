@@ -27,7 +27,7 @@ use self::reach::Reachability;
 use super::g1::{Versions, versions};
 use crate::facts::Facts;
 use crate::facts::healing::has_failed;
-use crate::faults::{Effect, HEAL, completes, starts, stops};
+use crate::faults::{Effect, HEAL, completes, declares, is_custom, starts, stops};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Op, Process, name};
 
@@ -79,6 +79,10 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
         while let Some((at, op, completion)) = nemesis.next_if(|(at, ..)| *at < view.end()) {
             if may_restart(op) {
                 last_restart = Some(at);
+            }
+            if is_custom(op) {
+                reach.take_custom(op, completion);
+                continue;
             }
             // A fault that began during a read also exempts that read from the time bound.
             if may_have_taken_effect(op) {
@@ -190,7 +194,11 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op, Op
             let next = ops.peek().map(|(_, next)| *next);
             let repair_failed = next.is_some_and(|next| next.f == op.f && leaves_fault_active(next));
             if !repair_failed {
-                let completion = next.filter(|next| starts(&op.f, &Effect::DISCONNECTING) && completes(op, next));
+                let completion = if is_custom(op) {
+                    next.filter(|next| is_custom(next) && next.ext.get("step") == op.ext.get("step"))
+                } else {
+                    next.filter(|next| starts(&op.f, &Effect::DISCONNECTING) && completes(op, next))
+                };
                 return Some((at, op, completion));
             }
         }
@@ -217,5 +225,5 @@ fn may_restart(op: &Op) -> bool {
 }
 
 fn starts_or_stops(op: &Op, effect: Effect) -> bool {
-    starts(&op.f, &[effect]) || stops(&op.f, &[effect])
+    declares(op, &[effect]) || starts(&op.f, &[effect]) || stops(&op.f, &[effect])
 }

@@ -20,7 +20,7 @@ pub(super) fn longest_outage(availability: &Availability) -> String {
 /// For each kind of fault, its longest outage and the recovery times that were measured.
 pub(super) fn recoveries(availability: &Availability) -> Vec<String> {
     let mut sorted: Vec<&Recovery> = availability.recoveries.iter().collect();
-    sorted.sort_by_key(|recovery| recovery.fault);
+    sorted.sort_by(|a, b| a.fault.cmp(&b.fault));
     let mut lines = Vec::new();
     for kind in sorted.chunk_by(|a, b| a.fault == b.fault) {
         let outage = kind.iter().map(|recovery| recovery.outage).max().unwrap_or(0);

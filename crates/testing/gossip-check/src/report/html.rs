@@ -156,6 +156,7 @@ fn availability(availability: &Availability) -> String {
     );
     for Recovery { fault, nodes, from, outage, time } in &availability.recoveries {
         let (from, nodes, outage) = (seconds(*from), escape(&nodes.join(", ")), seconds(*outage));
+        let fault = escape(fault);
         let time = time.map(seconds).unwrap_or_default();
         let _ = writeln!(out, "<tr><td class=n>{from}<td>{fault}<td>{nodes}<td class=n>{outage}<td class=n>{time}");
     }

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use gossip_check::faults::Fault;
+use gossip_check::faults::{Effect, Fault};
 use gossip_check::history::Value;
 use gossip_check::report::{stderr, stdout};
 
 use super::refuse;
-use crate::faults::schedule::TABLE;
+use crate::faults::schedule::Nemesis;
 use crate::load::workload::Kind;
 
 /// Prints the names to standard output, where scripts read them. The description below each name goes to standard error.
@@ -18,7 +18,7 @@ pub(super) fn list() -> u8 {
         stderr::line(format_args!("      {}", kind.description()));
     }
     stdout::line("nemeses:");
-    for (_, row) in TABLE {
+    for (_, row) in Nemesis::built_in() {
         if row.needs_old_bin {
             // Indented, because `test-all` does not include this nemesis.
             stdout::line(format_args!("    {} (with --old-bin)", row.name));
@@ -33,7 +33,7 @@ pub(super) fn list() -> u8 {
 
 /// The nemeses, the faults that a schedule can contain, and the workloads.
 pub(super) fn catalog() -> Value {
-    let nemeses = TABLE.iter().map(|(_, row)| {
+    let nemeses = Nemesis::built_in().map(|(_, row)| {
         Value::map([("name", row.name), ("description", row.description)])
             .with("short", row.short)
             .with("needs-old-bin?", row.needs_old_bin)
@@ -51,6 +51,7 @@ pub(super) fn catalog() -> Value {
     Value::map([
         ("nemeses", Value::Vec(nemeses.collect())),
         ("faults", Value::Vec(faults.collect())),
+        ("declarable-effects", keywords(Effect::DECLARABLE.map(Effect::name))),
         ("workloads", Value::Vec(workloads.collect())),
     ])
 }

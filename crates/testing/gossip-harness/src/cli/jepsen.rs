@@ -179,11 +179,12 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     };
     let ops = &recording.ops;
     let nodes = note.texts("nodes");
-    // A workload that exists only in Clojure names another one whose pass criteria apply.
+    // A workload or nemesis that exists only in Clojure names another one whose pass criteria apply.
     let criteria_of = note.optional_text("criteria")?;
+    let planned_as = note.optional_text("planned-as")?;
     let criteria = Criteria {
         workload: options::workload(criteria_of.as_ref().unwrap_or(&workload)).map_err(anyhow::Error::msg)?,
-        nemesis: options::nemeses(&nemesis).map_err(anyhow::Error::msg)?,
+        nemesis: options::nemeses(planned_as.as_ref().unwrap_or(&nemesis)).map_err(anyhow::Error::msg)?,
         nodes: &nodes,
         conditions: &note.conditions(starved(&folder)?)?,
         zero_ms: note.number("zero-ms").unwrap_or(0),

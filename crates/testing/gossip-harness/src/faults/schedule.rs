@@ -12,7 +12,7 @@ mod parse;
 mod planner;
 mod targets;
 
-use gossip_check::faults::Fault;
+use gossip_check::faults::{Effect, Fault};
 use sha2::{Digest, Sha256};
 
 pub use build::Shape;
@@ -121,6 +121,19 @@ pub struct Skew {
     pub rate_ppm: u32,
 }
 
+/// A step of a nemesis that is written in Clojure. Its effects end with the step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CustomStep {
+    /// The nemesis. The planner leaves this and the effects to the Jepsen suite.
+    pub name: Option<String>,
+    /// How many such steps precede this one.
+    pub round: u64,
+    /// The nodes that the step may affect.
+    pub nodes: Vec<FaultTarget>,
+    /// What the checker must excuse on those nodes.
+    pub effects: Vec<Effect>,
+}
+
 /// One action of the nemesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -170,6 +183,8 @@ pub enum Action {
     StartClientFault(FaultTarget, ClientFault),
     /// Repairs all client links.
     StopClientFault,
+    /// A step that a Clojure nemesis executes.
+    Custom(CustomStep),
 }
 
 /// An action and when it is due.

@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use crate::faults::power_loss;
-use crate::faults::schedule::{Nemesis, Planner, Schedule, Shape};
+use crate::faults::schedule::{Action, Nemesis, Planner, Schedule, Shape};
 use crate::load::workload::Kind;
 use crate::load::{gossipctl, job, lock, scan};
 
@@ -114,6 +114,9 @@ impl Spec {
 
     /// Refuses what only Jepsen can run.
     pub(crate) fn check_local(&self) -> Result<(), String> {
+        if self.schedule().has(|action| matches!(action, Action::Custom(_))) {
+            return Err("--nemesis: custom steps are written in Clojure, so they need `lein run test`".into());
+        }
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
             && self.workload != Kind::ScanExactlyOnce
         {

@@ -191,7 +191,7 @@ impl Criteria<'_> {
         if !wanted.is_empty() {
             // Without a grant after the last fault, the run does not show that fault's effect.
             // Slow syncs only prepare a power loss.
-            let faults = Fault::scheduled().filter(|fault| *fault != Fault::SlowSync);
+            let faults = Fault::scheduled().filter(|fault| *fault != Fault::SlowSync).chain([Fault::Custom]);
             let faults = faults.map(|fault| fault.start().to_owned()).collect();
             wanted.push(RequiredEvent::GrantAfterFaults { faults, before: HEAL.into() });
         }

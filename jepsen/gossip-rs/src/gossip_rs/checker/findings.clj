@@ -4,7 +4,8 @@
   Any Jepsen checker gets a row in the report. Its result may add a :summary, and
   :violations as `gossip-rs.history/violation` makes them."
   (:require
-   [clojure.string :as str]))
+   [clojure.string :as str]
+   [gossip-rs.custom :as custom]))
 
 (def ^:private titles
   {:linearizable "Knossos"
@@ -79,6 +80,19 @@
     {:planned     (count schedule)
      :executed    (count completions)
      :ineffective (count (filter #(or (:error %) (:exception %)) completions))}))
+
+(defn custom-doubts
+  "Why the custom steps keep a run from passing. Each nemesis needs a step that
+  succeeded. A failed step with effects excuses its nodes for the rest of the run."
+  [schedule history]
+  (let [steps   (filter custom/step? (completed-steps schedule history))
+        failed? (some-fn :error :exception)]
+    (concat (for [name  (custom/names-in schedule)
+                  :when (not-any? #{name} (custom/names-in (remove failed? steps)))]
+              (str "no step of " name " took effect"))
+            (for [{:keys [value error]} (filter failed? steps)
+                  :when                 (seq (:effects value))]
+              (str "a step of " (:name value) " failed: " (second error))))))
 
 (defn executed-schedule
   "The schedule with the nodes that were really hit in place of the leader."

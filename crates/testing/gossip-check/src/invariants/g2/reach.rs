@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Bounds;
 use crate::facts::healing::Healing;
-use crate::faults::{Effect, HEAL, starts, stops, sync_delay, targets};
+use crate::faults::spans::affected;
+use crate::faults::{Effect, HEAL, declares, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Value, name};
 use crate::invariants::a2::RECOVERY_SYNCS;
 
@@ -82,6 +83,24 @@ impl<'a> Reachability<'a> {
             return;
         }
         self.update(now, is_repair);
+    }
+
+    /// Applies a record of a custom step. The first comes with the `completion`, which names the nodes.
+    pub(super) fn take_custom(&mut self, op: &'a Op, completion: Option<&'a Op>) {
+        if !declares(op, &Effect::DECLARABLE) {
+            return;
+        }
+        let nodes = affected(completion.unwrap_or(op));
+        let is_over = completion.is_none() && !op.has_failed();
+        if !is_over {
+            // After a failed step, the nodes may be down until the faults are healed.
+            self.stopped.extend(nodes);
+        } else if declares(op, &[Effect::RestartsNode]) {
+            self.restart(&nodes, op.time);
+        } else {
+            self.stopped.retain(|node| !nodes.contains(node));
+        }
+        self.update(op.time, is_over);
     }
 
     fn track_disks(&mut self, op: &Op, now: i64) {

@@ -23,11 +23,12 @@ const BARS: usize = 200;
 const SHORTEST_OUTAGE: i64 = 1_000_000_000;
 
 /// The style of a fault is that of its first effect in this list: row, CSS class and legend. Faults in different rows may overlap.
-const STYLES: [(Effect, usize, &str, &str); 9] = [
+const STYLES: [(Effect, usize, &str, &str); 10] = [
     (Effect::RemovesNode, 0, "removed", "removed"),
     (Effect::LosesData, 0, "lost", "power loss"),
     (Effect::StopsNode, 0, "killed", "killed"),
     (Effect::PausesNode, 0, "paused", "paused"),
+    (Effect::InterruptsNode, 0, "paused", "interrupted"),
     (Effect::RestartsNode, 0, "restarted", "restarted"),
     (Effect::CutsLinks, 1, "partitioned", "partitioned"),
     (Effect::DisruptsClients, 2, "clients", "client fault"),
@@ -36,7 +37,7 @@ const STYLES: [(Effect, usize, &str, &str); 9] = [
 ];
 
 fn style(span: &Span<'_>) -> (usize, &'static str, &'static str) {
-    let found = STYLES.iter().find(|(effect, ..)| span.fault.has(&[*effect]));
+    let found = STYLES.iter().find(|(effect, ..)| span.has(&[*effect]));
     found.map_or((2, "other", "other fault"), |&(_, row, class, legend)| (row, class, legend))
 }
 
@@ -71,7 +72,7 @@ pub(super) fn overview(nodes: &[String], verdict: &Verdict, facts: &Facts<'_>, s
         }
     }
     for (name, is_of_scanners) in [("workers", false), ("scanners", true)] {
-        let is_own = |span: &&Span<'_>| span.fault.has(&[Effect::DisruptsScanners]) == is_of_scanners;
+        let is_own = |span: &&Span<'_>| span.has(&[Effect::DisruptsScanners]) == is_of_scanners;
         let own: Vec<&Span<'_>> = spans.iter().filter(|span| span.node.is_none()).filter(is_own).collect();
         if !own.is_empty() {
             let top = picture.lane(name, ROW + 2.0);

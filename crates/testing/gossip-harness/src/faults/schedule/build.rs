@@ -3,7 +3,9 @@
 use gossip_check::DRIFT_MARGIN_PPM;
 
 use super::planner::LEAD_OUT_MS;
-use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, Nemesis, PartitionShape, Skew, SlowNodes, Step};
+use super::{
+    Action, ClientFault, CustomStep, Damage, FaultTarget, LinkFault, Nemesis, PartitionShape, Skew, SlowNodes, Step,
+};
 use crate::rng::Stream;
 
 /// The parameters that a schedule depends on.
@@ -114,6 +116,7 @@ impl Plan {
             Nemesis::PowerLoss => self.power_loss(at),
             Nemesis::Upgrade => self.upgrade(at),
             Nemesis::SlowDisk => self.slow_disk(at),
+            Nemesis::Custom => self.custom(at),
             Nemesis::Turns(_) => unreachable!("a list of nemeses is planned one nemesis at a time"),
         }
     }
@@ -122,6 +125,14 @@ impl Plan {
         self.step(at, start);
         self.step(at + length, stop);
         length
+    }
+
+    /// The steps visit the nodes in turn.
+    fn custom(&mut self, at: u64) -> u64 {
+        let node = FaultTarget::Node(self.round as usize % self.shape.nodes);
+        let step = CustomStep { name: None, round: self.round, nodes: vec![node], effects: Vec::new() };
+        self.step(at, Action::Custom(step));
+        self.shape.lease_ms / 2
     }
 
     fn how(&mut self) -> LinkFault {

@@ -3,8 +3,11 @@
 use std::fmt::Write as _;
 
 use gossip_check::faults::Fault;
+use gossip_check::history::Value;
 
-use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes};
+use super::{
+    Action, ClientFault, CustomStep, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes,
+};
 
 /// `n1` for node 0.
 pub fn node_name(index: usize) -> String {
@@ -48,6 +51,7 @@ impl Action {
             Action::Grow => Fault::Shrink.stop(),
             Action::StartClientFault(..) => Fault::Client.start(),
             Action::StopClientFault => Fault::Client.stop(),
+            Action::Custom(_) => Fault::Custom.start(),
         }
     }
 
@@ -55,6 +59,7 @@ impl Action {
     pub fn value(&self) -> String {
         match self {
             Action::StartPartition(cut, how) => format!("{{:cut {} :how {}}}", cut.edn(), how.edn()),
+            Action::Custom(step) => step.edn(),
             Action::StartFollowers => ":followers".into(),
             Action::SlowSync(nodes, millis) | Action::SlowDisk(nodes, millis) => {
                 format!("{{:nodes {} :ms {millis}}}", nodes.edn())
@@ -103,6 +108,15 @@ impl FaultTarget {
             FaultTarget::Leader(otherwise) => format!("[:leader {:?}]", node_name(otherwise)),
             FaultTarget::Follower(node) => format!("[:follower {:?}]", node_name(node)),
         }
+    }
+}
+
+impl CustomStep {
+    fn edn(&self) -> String {
+        let name = Value::from(self.name.as_deref());
+        let nodes = list(self.nodes.iter().map(|node| node.edn()));
+        let effects = list(self.effects.iter().map(|effect| format!(":{}", effect.name())));
+        format!("{{:name {name} :round {} :nodes {nodes} :effects {effects}}}", self.round)
     }
 }
 

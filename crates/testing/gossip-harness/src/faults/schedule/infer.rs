@@ -26,6 +26,7 @@ impl Action {
             Action::Shrink(_) => N::Membership,
             Action::DamageDisk(..) => N::DamageDisk,
             Action::Upgrade(_) => N::Upgrade,
+            Action::Custom(_) => N::Custom,
             _ => return None,
         })
     }

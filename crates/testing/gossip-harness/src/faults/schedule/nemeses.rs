@@ -17,6 +17,7 @@ pub(super) enum Track {
     Clocks,
     Clients,
     Disks,
+    Custom,
     Members,
 }
 
@@ -177,6 +178,13 @@ nemeses! {
         track: Some(Track::Members),
         ..DEFAULT
     },
+    Custom: Row {
+        name: "custom",
+        description: "Stands for the nemeses that are written in Clojure.",
+        must_take_effect: &[&[Fault::Custom.start()]],
+        track: Some(Track::Custom),
+        ..DEFAULT
+    },
     // Last, because its fault may take the rest of a short run.
     SlowDisk: Row {
         name: "slow-disk",
@@ -194,9 +202,14 @@ pub struct Set(u64);
 const _: () = assert!(TABLE.len() <= u64::BITS as usize, "a set needs one bit for each nemesis");
 
 impl Nemesis {
+    /// The rows that both tiers can run.
+    pub fn built_in() -> impl Iterator<Item = &'static (Nemesis, Row)> {
+        TABLE.iter().filter(|(nemesis, _)| *nemesis != Nemesis::Custom)
+    }
+
     /// The nemeses of the test matrix: all that do not need a second, older build.
     pub fn matrix() -> impl Iterator<Item = Nemesis> {
-        TABLE.iter().filter(|(_, row)| !row.needs_old_bin).map(|(nemesis, _)| *nemesis)
+        Self::built_in().filter(|(_, row)| !row.needs_old_bin).map(|(nemesis, _)| *nemesis)
     }
 
     fn entries(self) -> impl Iterator<Item = &'static (Nemesis, Row)> {
@@ -227,9 +240,9 @@ impl Nemesis {
         TABLE.iter().find(|(_, row)| row.name == name || row.short == Some(name)).map(|(nemesis, _)| *nemesis)
     }
 
-    /// Every name that [`Nemesis::named`] accepts.
+    /// The names and short names of the built-in nemeses.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        TABLE.iter().map(|(_, row)| row.name).chain(TABLE.iter().filter_map(|(_, row)| row.short))
+        Self::built_in().map(|(_, row)| row.name).chain(TABLE.iter().filter_map(|(_, row)| row.short))
     }
 
     /// Combines nemeses that alternate, in any order. `none` is ignored, and a single nemesis is returned as it is.

@@ -35,6 +35,7 @@ impl Track {
             Track::Clocks => "clocks",
             Track::Clients => "clients",
             Track::Disks => "disks",
+            Track::Custom => "custom",
             Track::Members => "members",
         };
         Stream::new(seed, &format!("track-{name}"))

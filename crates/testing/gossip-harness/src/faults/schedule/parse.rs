@@ -5,10 +5,12 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use gossip_check::faults::Effect;
 use gossip_check::history::{self, Value};
 
 use super::{
-    Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, RING_NODES, Schedule, Skew, SlowNodes, Step,
+    Action, ClientFault, CustomStep, Damage, FaultTarget, LinkFault, PartitionShape, RING_NODES, Schedule, Skew,
+    SlowNodes, Step,
 };
 
 /// The size limit for a schedule file, far above that of a week-long run.
@@ -107,9 +109,19 @@ impl Parser<'_> {
                 Action::StartClientFault(self.who(field(value, "node")?)?, client_fault(field(value, "how")?)?)
             }
             ("stop-client-fault", _) => Action::StopClientFault,
+            ("custom", _) => Action::Custom(self.custom(value)?),
             _ => bail!("unknown action {f}"),
         };
         Ok(Step { at_ms, action })
+    }
+
+    fn custom(&self, value: &Value) -> Result<CustomStep> {
+        Ok(CustomStep {
+            name: Some(history::name(field(value, "name")?).into_owned()),
+            round: unsigned(field(value, "round")?, 0, u32::MAX)?,
+            nodes: self.all(field(value, "nodes")?)?,
+            effects: list(field(value, "effects")?)?.iter().map(effect).collect::<Result<_>>()?,
+        })
     }
 
     fn node(&self, value: &Value) -> Result<usize> {
@@ -191,6 +203,11 @@ fn how(value: &Value) -> Result<LinkFault> {
         ("throttle", rate) => LinkFault::Throttle { bytes_per_second: unsigned(rate, 1, u32::MAX)? },
         _ => bail!("unknown link fault {value}"),
     })
+}
+
+fn effect(value: &Value) -> Result<Effect> {
+    let known = Effect::DECLARABLE.into_iter().find(|effect| value.name() == Some(effect.name()));
+    known.with_context(|| format!("{value} is not an effect that a custom step can declare"))
 }
 
 fn sync_delay(value: &Value) -> Result<u64> {

@@ -104,7 +104,7 @@ mod tests {
     use gossip_check::faults::Fault;
 
     use super::*;
-    use crate::faults::schedule::{Action, FaultTarget, SlowNodes, TABLE};
+    use crate::faults::schedule::{Action, FaultTarget, SlowNodes};
 
     fn build(nemesis: Nemesis, seed: u64, shape: Shape) -> Schedule {
         Planner::default().build(nemesis, seed, shape)
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn the_tables_cover_exactly_the_planned_actions() {
         let mut planned = std::collections::BTreeSet::new();
-        for &(nemesis, row) in TABLE {
+        for &(nemesis, row) in Nemesis::built_in() {
             let steps = build(nemesis, 1, Shape { nodes: 5, ..SHAPE }).steps;
             let ops: Vec<&str> = steps.iter().map(|step| step.action.f()).collect();
             assert_eq!(row.must_take_effect.is_empty(), ops.is_empty(), "{} has no pass criteria", row.name);

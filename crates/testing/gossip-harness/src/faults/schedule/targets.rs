@@ -33,6 +33,7 @@ impl Action {
             A::Kill(who) | A::PowerLoss(who) | A::Pause(who) | A::Upgrade(who) | A::Downgrade(who) => {
                 who.iter_mut().collect()
             }
+            A::Custom(step) => step.nodes.iter_mut().collect(),
             A::Skew(skews) => skews.iter_mut().map(|(who, _)| who).collect(),
             A::StartPartition(P::Halves(_) | P::Ring(_), _)
             | A::SlowSync(SlowNodes::All | SlowNodes::Followers, _)

@@ -1,0 +1,106 @@
+(ns gossip-rs.custom
+  "Finds and plans the nemeses that are written in Clojure alone. Each is a
+  namespace `gossip-rs.nemesis.custom.NAME`, whose function `package` takes the
+  run's settings and returns:
+
+    :invoke   (fn [test step]) performs a step, which has :nodes and a :round. It
+              must undo its fault before it returns, and throw if it had no effect
+    :effects  what the checkers must excuse on those nodes during the step: a set
+              of :restarts-node and :interrupts-node, which may be empty
+    :nodes    optional: (fn [round]) returns a step's nodes. [:leader \"n1\"] stands
+              for the leader. By default, the steps visit the nodes in turn
+
+  The planner knows them all as `custom`, and chooses only the times of the steps."
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.error :refer [usage-error!]]
+   [gossip-rs.extension :as extension]))
+
+(def ^:private parent "gossip-rs.nemesis.custom")
+
+(defn names
+  []
+  (extension/names parent))
+
+(defn description
+  [name]
+  (extension/description parent name))
+
+(defn package
+  [opts name]
+  (let [package (extension/load-function parent name "package" "--nemesis")]
+    (package opts)))
+
+(defn- split-list
+  [nemesis]
+  (some-> nemesis (str/split #"," -1)))
+
+(defn planned-as
+  "The value of --nemesis for `gossip-verify`."
+  [nemesis]
+  (some->> (split-list nemesis)
+           (replace (zipmap (names) (repeat "custom")))
+           (str/join ",")))
+
+(defn step?
+  [step]
+  (= :custom (:f step)))
+
+(defn names-in
+  "The nemeses that have a step among these."
+  [steps]
+  (distinct (map (comp :name :value) (filter step? steps))))
+
+(defn- assign
+  "Gives a planned step to one of the nemeses, which take turns."
+  [{:keys [nodes], :as opts} chosen {:keys [round]}]
+  (let [name    (nth chosen (mod round (count chosen)))
+        round   (quot round (count chosen))
+        package (package opts name)
+        targets (:nodes package #(vector (nth nodes (mod % (count nodes)))))]
+    {:name    name
+     :round   round
+     :nodes   (vec (targets round))
+     :effects (vec (sort (:effects package)))}))
+
+(defn- require-valid!
+  [{:keys [overlap nemesis], :as opts} declarable name]
+  (let [{:keys [invoke effects]} (package opts name)]
+    (when-not (and (ifn? invoke) (set? effects) (every? declarable effects))
+      (usage-error! "--nemesis " name ": its package needs :invoke, and as :effects"
+                    " a subset of " declarable))
+    ;; The checkers could not tell which fault a node still has after such a step.
+    (when (and (seq effects)
+               (or overlap (some #{"combined"} (split-list nemesis))))
+      (usage-error! "--nemesis " name ": a nemesis with effects can alternate with"
+                    " others, but not overlap them"))))
+
+(defn- require-steps!
+  "A run must not be named after a nemesis that it never uses."
+  [{:keys [faults time-limit]} chosen schedule]
+  (when-let [missing (first (remove (set (names-in schedule)) chosen))]
+    (when-not faults
+      (usage-error! "--time-limit " time-limit ": the schedule has no step of " missing))))
+
+(defn complete-plan
+  "Assigns a plan's custom steps to the nemeses that `opts` names. The steps of a
+  stored schedule have their names already."
+  [plan opts declarable]
+  (let [planned (split-list (:nemesis plan))
+        chosen  (->> (filter (set (names)) (split-list (:nemesis opts)))
+                     (concat (remove nil? (names-in (:schedule plan))))
+                     distinct
+                     sort)]
+    (when (and (some #{"custom"} planned) (empty? chosen))
+      (usage-error! "--nemesis custom: name one of " (str/join ", " (names))))
+    (run! (partial require-valid! opts declarable) chosen)
+    (let [schedule (mapv (fn [step]
+                           (cond-> step
+                             (and (step? step) (nil? (:name (:value step))))
+                             (update :value (partial assign opts chosen))))
+                         (:schedule plan))]
+      (require-steps! opts chosen schedule)
+      (assoc plan
+             :schedule schedule
+             :planned-as (:nemesis plan)
+             :nemesis (str/join "," (concat (remove #{"custom"} planned) chosen))))))
