@@ -16,7 +16,7 @@
    (com.google.protobuf Any Descriptors$Descriptor
     Descriptors$MethodDescriptor DynamicMessage Message)
    (com.google.rpc ErrorInfo)
-   (io.grpc CallOptions ChannelCredentials ClientCall
+   (io.grpc ProxyDetector CallOptions ChannelCredentials ClientCall
     InsecureChannelCredentials ManagedChannel Metadata Metadata$Key
     MethodDescriptor MethodDescriptor$Marshaller MethodDescriptor$MethodType
     Status StatusRuntimeException)
@@ -77,6 +77,11 @@
 
 ;; Channels
 
+(def ^:private ^ProxyDetector no-proxy
+  "Leiningen passes the user's web proxy to the JVM, but the nodes are not behind it."
+  (reify ProxyDetector
+    (proxyFor [_ _] nil)))
+
 (defn open-channel
   "The channel connects on first use. `tls` has :credentials, and the :authority
   that the server must prove."
@@ -84,6 +89,7 @@
   (let [credentials (or (:credentials tls) (InsecureChannelCredentials/create))]
     (-> (NettyChannelBuilder/forAddress host (int port) ^ChannelCredentials credentials)
         (.overrideAuthority (or (:authority tls) (str host ":" port)))
+        (.proxyDetector no-proxy)
         (.keepAliveTime 10 TimeUnit/SECONDS)
         (.keepAliveTimeout 2 TimeUnit/SECONDS)
         (.directExecutor)
