@@ -37,7 +37,7 @@
   ;; If it is nil, gossip-rs.main explains what is missing.
   :java-cmd ~java
   :test-paths ["test" "test-jepsen"]
-  :jvm-opts ["-Xmx4g"
+  :jvm-opts [~(str "-Xmx" (or (not-empty (System/getenv "JEPSEN_HEAP")) "4g"))
              "-Djava.awt.headless=true"
              "-XX:-OmitStackTraceInFastThrow"
              ;; Without these, newer JDKs print warnings about Netty.

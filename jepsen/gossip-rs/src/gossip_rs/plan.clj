@@ -114,11 +114,25 @@
   long to check."
   1000000)
 
+(def ^:private heap-bytes-per-operation
+  "About what the checkers need at their peak."
+  5000)
+
+(def ^:private side-load-rate
+  "About how many operations a second `gossip-rs.side-load` adds."
+  30)
+
 (defn- require-checkable-length!
   [{:keys [rate time-limit]}]
-  (when (< max-operations (* rate time-limit))
-    (usage-error! "--time-limit " time-limit ": at --rate " rate " the run would have"
-                  " more than " max-operations " operations")))
+  (let [needed (* (+ rate side-load-rate) time-limit heap-bytes-per-operation)
+        gib    (long (Math/ceil (/ (* 1.1 needed) (bit-shift-left 1 30))))]
+    (when (< max-operations (* rate time-limit))
+      (usage-error! "--time-limit " time-limit ": at --rate " rate " the run would have"
+                    " more than " max-operations " operations"))
+    (when (< (.maxMemory (Runtime/getRuntime)) needed)
+      (usage-error! "--time-limit " time-limit ": at --rate " rate " the history would be"
+                    " too long to check in this JVM's heap. Shorten the run, or set"
+                    " JEPSEN_HEAP=" gib "g"))))
 
 (defn- try-plan
   [options]
