@@ -43,8 +43,7 @@ fuzz: ## Fuzz each parser for five minutes (ARGS= names of targets); needs a C++
 
 jepsen: ## Build, start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
 	@docker/doctor --engine
-	$(BUILD)
-	jepsen/gossip-rs/bin/run test $(ARGS)
+	programs=$$(CARGO="$(CARGO)" docker/programs) && GOSSIP_BIN_DIR=$$programs jepsen/gossip-rs/bin/run test $(ARGS)
 
 jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to fix it
 	@docker/doctor

@@ -1,6 +1,7 @@
 # Five nodes for the Jepsen suite, and a control container that runs it. Start them with `docker/up`.
 # At its first start, the control container creates an SSH key in docker/secret. Jepsen on the host uses the same key.
 # The node image contains no gossip-rs program, because Jepsen uploads them. Static addresses survive a container's restart.
+# The option z lets the containers use a mounted folder under SELinux.
 
 x-node: &node
   image: gossip-rs-node
@@ -13,7 +14,7 @@ x-node: &node
     - NET_ADMIN
   stop_grace_period: 1s
   volumes:
-    - ./docker/secret:/run/gossip:ro
+    - ./docker/secret:/run/gossip:ro,z
     # The scanners' files and results.
     - shared:/shared
   # Each check costs the engine about 0.1 s of CPU time.
@@ -30,7 +31,7 @@ services:
     build:
       context: docker/node
       args:
-        BASE: ${GOSSIP_NODE_BASE:-debian:bookworm-slim}
+        BASE: ${GOSSIP_NODE_BASE:-debian:trixie-slim}
     hostname: n1
     networks: { jepsen: { ipv4_address: "${GOSSIP_NET:-10.57.0}.11" } }
   n2:
@@ -64,10 +65,10 @@ services:
     working_dir: /gossip-rs/jepsen/gossip-rs
     command: ["sleep", "infinity"]
     volumes:
-      - .:/gossip-rs
-      - ./docker/secret:/run/gossip
+      - .:/gossip-rs:z
+      - ./docker/secret:/run/gossip:z
       # The Maven repository. To work offline, set GOSSIP_M2 to the host's.
-      - ${GOSSIP_M2:-m2}:/root/.m2
+      - ${GOSSIP_M2:-m2}:/root/.m2:z
     environment:
       # Passed on if it is set. The flag `lein -o` would replace Jepsen's exit code with 1.
       LEIN_OFFLINE:
@@ -75,7 +76,8 @@ services:
       GOSSIP_CLUSTER: ${GOSSIP_CLUSTER:-1}
       GOSSIP_NET: ${GOSSIP_NET:-10.57.0}
     ports:
-      - "127.0.0.1:${GOSSIP_WEB_PORT:-8080}:8080"
+      # `lein run serve` on the host takes 8080.
+      - "127.0.0.1:${GOSSIP_WEB_PORT:-8081}:8080"
     networks: { jepsen: { ipv4_address: "${GOSSIP_NET:-10.57.0}.10" } }
     healthcheck:
       test: ["CMD", "test", "-f", "/root/.ssh/id_ed25519"]
@@ -83,7 +85,22 @@ services:
       timeout: 2s
       retries: 3
 
+  # Only docker/programs starts it.
+  builder:
+    profiles: [build]
+    image: ${GOSSIP_BUILDER_BASE:-rust:1.95.0-slim-trixie}
+    init: true
+    network_mode: bridge
+    working_dir: /gossip-rs
+    entrypoint: ["sh", "docker/builder/build"]
+    volumes:
+      - .:/gossip-rs:z
+      - build-cache:/cache
+    environment:
+      GOSSIP_COMMIT:
+
 volumes:
+  build-cache:
   m2:
   shared:
 

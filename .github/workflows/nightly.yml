@@ -136,8 +136,6 @@ jobs:
       NIGHTLY_LONG_LIMIT: ${{ inputs.long_limit || '120' }}
       # A runner's four processors are two cores.
       JEPSEN_CLUSTERS: "2"
-      # The nodes' libc must not be older than the one that this machine builds against.
-      GOSSIP_NODE_BASE: debian:trixie-slim
     steps:
       - uses: actions/checkout@v7
         with:

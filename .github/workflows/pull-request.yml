@@ -79,9 +79,6 @@ jobs:
   jepsen-planted-bug:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    env:
-      # The nodes' libc must not be older than the one that this machine builds against.
-      GOSSIP_NODE_BASE: debian:trixie-slim
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2

@@ -1,5 +1,5 @@
 # A node under test: SSH, and the tools that inject faults.
-ARG BASE=debian:bookworm-slim
+ARG BASE=debian:trixie-slim
 FROM ${BASE}
 
 RUN apt-get update \

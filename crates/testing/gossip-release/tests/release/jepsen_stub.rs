@@ -37,6 +37,7 @@ done
 pub(crate) fn checkout() -> Checkout {
     let checkout = Checkout::new();
     checkout.script("jepsen/gossip-rs/bin/run", RUN);
+    checkout.script("docker/programs", "cargo build >&2 && echo target/release");
     checkout.script("docker/compose", "echo openjdk 21.0");
     checkout.write("jepsen/gossip-rs/store/run/report.txt", "a report");
     checkout.write("answers/default/0", &answer(&result(Status::Pass), 0));
