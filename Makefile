@@ -7,7 +7,7 @@ BIN   := target/release
 BUILD  = $(CARGO) build --release --locked --workspace --bins
 
 .DEFAULT_GOAL := help
-.PHONY: help build verify test sim sim-client maelstrom fuzz jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
+.PHONY: help build verify test test-all sim sim-client maelstrom fuzz jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
 
 help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -23,11 +23,15 @@ BESIDE = $(if $(findstring scan,$(WORDS)),--bin gossip-scan) $(if $(findstring -
 VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,dev)
 
 verify: ## Test 3 local nodes under faults and print a report (lease-exclusivity under pause-random-node, or ARGS=)
+	@tools/require-linux
 	$(CARGO) build --profile $(VERIFY_PROFILE) --locked --workspace --bin gossip-worker --bin gossip-verify $(BESIDE)
 	target/$(VERIFY_PROFILE:dev=debug)/gossip-verify test $(ARGS)
 
-test: ## Linters, cargo test, planted bugs and the documented commands (ARGS=--strict fails if a step is skipped)
+test: ## The quick Rust tests, and real nodes under faults; needs only Rust and a C compiler
 	tools/test $(ARGS)
+
+test-all: ## The same with linters, slow tests, Python, Clojure and planted bugs (ARGS= --strict, --install)
+	tools/test --all $(ARGS)
 
 sim: ## Simulator: sweep the three levels for about a minute, print the coverage
 	$(CARGO) run --release --locked --bin gossip-sim -- sweep --levels 1,2,3 $(ARGS)
@@ -61,7 +65,7 @@ bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and cloj
 nightly: ## The long tests of every tier, from one printed master seed (ARGS= tiers and filters)
 	tools/nightly $(ARGS)
 
-signoff: ## Before a release: make test and the long tests, with each seed and verdict in one document (VERSION=...)
+signoff: ## Before a release: make test-all and the long tests, with each seed and verdict in one document (VERSION=...)
 	tools/signoff "$(VERSION)" $(ARGS)
 
 dist: ## Archives, .deb packages, wheels and the image, in target/packages (ARGS= x86_64, aarch64, --no-image)

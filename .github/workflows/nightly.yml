@@ -117,7 +117,7 @@ jobs:
           - name: test
             args: test
             minutes: 120
-            install: lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
+            install: lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3 wasm
           - { name: compatibility, args: compatibility, minutes: 60, install: cargo-semver-checks }
           - { name: simulation, args: simulation, minutes: 120 }
           - { name: local, args: local, minutes: 240, packaged: true }

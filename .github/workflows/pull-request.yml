@@ -19,7 +19,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make check
-      # Only `make dist` enables this feature, so `make test` does not cover it.
+      # Only `make dist` enables this feature, so `make test-all` does not cover it.
       - run: cargo test --locked --package gossip-flags --features manual
 
   lint:
@@ -48,7 +48,7 @@ jobs:
           distribution: temurin
           java-version: "21"
       - run: tools/ci-install lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
-      - run: make test ARGS=--strict
+      - run: make test-all ARGS='--strict --install'
 
   # `make test` builds the whole workspace at once. One crate alone has fewer features, and no programs of other crates.
   test-each-crate:

@@ -1,31 +1,21 @@
 # shellcheck shell=bash
-# Installs missing test tools, if that needs no password.
+# Installs missing test tools below target. Only with may_install=yes does it change the system or the Rust toolchain.
 
-# The linter for the protobuf contract.
-# shellcheck disable=SC2034 # used by the scripts that source this file
-readonly buf_package=@bufbuild/buf@1.75.0
+may_install=no
 
 have() { command -v "$1" >/dev/null; }
 
-# Installs Debian packages. Works only as root, as in containers.
+# Installs Debian packages, as root or with a sudo that needs no password.
 apt_install() {
-    [[ $(id -u) == 0 ]] && have apt-get || return 1
-    { apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "$@"; } >/dev/null 2>&1
+    local as_root=()
+    [[ $may_install == yes ]] && have apt-get || return 1
+    [[ $(id -u) == 0 ]] || as_root=(sudo -n)
+    "${as_root[@]}" apt-get update -qq &&
+        "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
 }
 
-# rust_component NAME PROBE...: the probe fails when the toolchain lacks the component.
-rust_component() {
-    local name=$1
-    shift
-    "$@" >/dev/null 2>&1 || { have rustup && timeout 300 rustup component add "$name" >/dev/null 2>&1; }
-}
-
-rust_target() {
-    local folder
-    folder=$(rustc --print sysroot)/lib/rustlib/$1
-    # Without a network, rustup retries for a long time.
-    [[ -d $folder ]] || { have rustup && timeout 60 rustup target add "$1" >/dev/null 2>&1 && [[ -d $folder ]]; }
-}
+# rustup_add component|target NAME. Without a network, rustup would retry for a long time.
+rustup_add() { [[ $may_install == yes ]] && have rustup && timeout 120 rustup "$1" add "$2"; }
 
 # npm_tool NAME PACKAGE: installs it below target, and adds it to PATH.
 npm_tool() {
@@ -56,7 +46,20 @@ python_tools() {
     PATH=$folder/bin:$PATH
 }
 
-# mypy must find pytest's types, so they share a venv.
-install_python_tools() { { have ruff && have mypy && have pytest; } || python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0; }
-install_actionlint() { conda_tool actionlint 1.7.12; }
-install_cargo_deny() { conda_tool cargo-deny 0.19.0; }
+# provide TOOL: succeeds if the tool is there, or could be installed.
+provide() {
+    case $1 in
+        actionlint) conda_tool actionlint 1.7.12 ;;
+        buf) npm_tool buf @bufbuild/buf@1.75.0 ;;
+        cargo-deny) conda_tool cargo-deny 0.19.0 ;;
+        clippy) cargo clippy --version >/dev/null 2>&1 || rustup_add component clippy ;;
+        clj-kondo) npm_tool clj-kondo clj-kondo@2025.10.23 ;;
+        lein) have lein || apt_install leiningen ;;
+        npm | shellcheck | sqlite3) have "$1" || apt_install "$1" ;;
+        # mypy must find pytest's types, so they share a venv.
+        pytest | ruff) { have ruff && have mypy && have pytest; } || python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0 ;;
+        rustfmt) cargo fmt --version >/dev/null 2>&1 || rustup_add component rustfmt ;;
+        *-unknown-*) [[ -d $(rustc --print sysroot)/lib/rustlib/$1 ]] || rustup_add target "$1" ;;
+        *) have "$1" ;;
+    esac
+}

@@ -4,15 +4,20 @@
 # Each item is result|seconds|name|detail.
 steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked=''
 
-# read_options ARGUMENTS...: --strict and --result-file FILE.
+# read_options ARGUMENTS...: the options of tools/test.
+# shellcheck disable=SC2034 # for that script
 read_options() {
+    part=quick
     while [[ $# -gt 0 ]]; do
         case $1:${2+value} in
+            --all:* | --rest:*) part=${1#--} && shift ;;
+            --install:*) may_install=yes && shift ;;
             --strict:*) strict=yes && shift ;;
             --result-file:value) result_file=$2 && shift 2 ;;
-            *) echo "$0: $1: the options are --strict and --result-file FILE" >&2 && exit 254 ;;
+            *) echo "$0: $1: the options are --all, --rest, --install, --strict and --result-file FILE" >&2 && exit 254 ;;
         esac
     done
+    [[ $strict:$part != yes:quick ]] || part=all
     # Fails early, and replaces an earlier result.
     [[ -z $result_file ]] || : >"$result_file" || exit 254
 }

@@ -23,6 +23,7 @@ fn keys(folder: &Path) -> Result<Vec<u8>, StoreError> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn torn_write_is_dropped_entirely_and_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     let mut journal = Journal::create(&folder.path().into(), FOLDER_ID).unwrap();

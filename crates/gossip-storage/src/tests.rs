@@ -86,6 +86,7 @@ fn round(disk: &mut Disk, number: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replaced_large_values_free_their_disk_space() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();
@@ -208,6 +209,7 @@ fn log_migrates_to_the_journal_even_after_an_interrupted_migration() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unreferenced_snapshot_is_ignored_and_removed() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();

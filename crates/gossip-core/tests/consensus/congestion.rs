@@ -57,6 +57,7 @@ fn longest_outage(net: &mut Net, length: Duration) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_congested_leader_is_replaced_quickly() {
     for (nodes, seed) in [3, 5].into_iter().flat_map(|nodes| (0..10).map(move |seed| (nodes, seed))) {
         let (mut net, _) = cluster(nodes, seed);
@@ -112,6 +113,7 @@ fn a_leader_with_a_short_queue_stays() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn elections_become_rare_if_every_leader_is_congested() {
     let (mut net, _) = cluster(3, 3);
     let mut elections_within = |seconds: u32| {

@@ -178,6 +178,7 @@ fn a_committed_entry_is_not_overwritten_by_a_leader() {
 
 /// The group rejects a message, handles it, or fails with a one-line error. It never panics.
 #[test]
+#[ignore = "slow"]
 fn no_message_makes_raft_panic() {
     let mut refusals = 0;
     let mut fatal = 0;

@@ -419,6 +419,7 @@ fn chaos(seed: u64, nodes: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn chaos_loses_nothing_that_was_acknowledged() {
     for seed in 0..150 {
         chaos(seed, 3);

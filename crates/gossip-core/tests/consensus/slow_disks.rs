@@ -31,6 +31,7 @@ fn cluster(nodes: u64, seed: u64, election_timeout: Duration) -> (Net, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_leader_hands_over_once_at_any_election_timeout() {
     for (nodes, election_timeout) in [(3, SECOND / 5), (5, SECOND / 5), (3, SECOND), (5, SECOND * 10), (3, SECOND * 60)]
     {
@@ -65,6 +66,7 @@ fn leadership_stays_if_no_majority_is_much_faster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_is_elected_on_disks_that_are_slower_than_the_election_timeout() {
     for (nodes, slow) in [(3, 3), (3, 1), (5, 5), (5, 2)] {
         for (sync, seed) in [150, 300, 600, 2_000].into_iter().flat_map(|sync| (0..10).map(move |seed| (sync, seed))) {
@@ -116,6 +118,7 @@ fn a_lost_message_after_a_late_vote_costs_one_election_timeout() {
 
 /// On a busy machine, any write may be delayed.
 #[test]
+#[ignore = "slow"]
 fn random_delays_on_all_nodes_cause_no_transfer() {
     let (mut net, _) = cluster(3, 6, SECOND / 5);
     let terms = net.leaders.len();
@@ -127,6 +130,7 @@ fn random_delays_on_all_nodes_cause_no_transfer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transfers_become_rare_if_every_leader_is_slow() {
     let (mut net, _) = cluster(3, 7, SECOND / 5);
     let mut transfers_within = |minutes: u32| {

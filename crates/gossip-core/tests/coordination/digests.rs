@@ -59,12 +59,16 @@ fn every_change_alters_the_encoding_and_a_restore_does_not() {
 }
 
 #[cfg(feature = "mutants")]
-#[test]
-fn the_order_of_the_op_log_counts_although_the_snapshot_is_the_same() {
-    let mut world = World::one_shard();
-    world.apply("r", 2, acquire("s", "w")).unwrap();
-    world.apply("r", 1, release("s", "w", 1)).unwrap();
-    let reordered = restored(&world.state, gossip_core::mutants::Mutant::OpLogOrderLost.into());
-    assert!(reordered.snapshot() == world.state.snapshot());
-    assert!(bytes(reordered.freeze_for_digest()) != bytes(world.state.freeze_for_digest()));
+mod mutants {
+    use super::*;
+
+    #[test]
+    fn the_order_of_the_op_log_counts_although_the_snapshot_is_the_same() {
+        let mut world = World::one_shard();
+        world.apply("r", 2, acquire("s", "w")).unwrap();
+        world.apply("r", 1, release("s", "w", 1)).unwrap();
+        let reordered = restored(&world.state, gossip_core::mutants::Mutant::OpLogOrderLost.into());
+        assert!(reordered.snapshot() == world.state.snapshot());
+        assert!(bytes(reordered.freeze_for_digest()) != bytes(world.state.freeze_for_digest()));
+    }
 }

@@ -102,6 +102,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn no_command_makes_apply_panic(
         prepared in any::<bool>(),
         commands in prop::collection::vec((any_command(), prop_oneof![20 => 0..300u64, 1 => any::<u64>()]), 1..80),

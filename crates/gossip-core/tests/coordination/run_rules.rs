@@ -177,6 +177,7 @@ fn roots_are_registered_atomically() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_takes_10_000_roots_and_no_more() {
     let mut world = fresh();
     let many = |from: usize, n: usize| -> Vec<ShardSpec> {

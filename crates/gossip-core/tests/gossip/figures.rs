@@ -22,6 +22,7 @@ fn assert_rounds(nodes: u64, samples: usize, mean: f64, p99: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fact_spreads_within_the_push_pull_bound() {
     assert_rounds(5, 4000, 2.36, 4);
     assert_rounds(25, 2000, 4.77, 6);
@@ -29,12 +30,14 @@ fn fact_spreads_within_the_push_pull_bound() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fact_spreads_to_1000_nodes_within_the_push_pull_bound() {
     assert_rounds(1000, 50, 9.11, 10);
 }
 
 /// With default settings, dissemination takes one push in small clusters, and a few exchanges in large ones.
 #[test]
+#[ignore = "slow"]
 fn fact_spreads_within_the_time_bound() {
     for (nodes, samples, p50, p99) in [(5, 400, 50, 50), (25, 400, 50, 50), (100, 200, 8000, 11_000)] {
         let taken = times(nodes, samples, 3);
@@ -47,6 +50,7 @@ fn fact_spreads_within_the_time_bound() {
 /// A node sends a ping and an ack each second, and exchanges at most three messages each half second. Digests grow with the
 /// cluster. In small clusters, each new entry also costs one message per peer.
 #[test]
+#[ignore = "slow"]
 fn only_digests_and_pushes_grow_with_cluster_size() {
     for (nodes, quiet_bytes, busy_messages, busy_bytes) in [
         (2, 55.0, 8.5, 100.0),
@@ -65,6 +69,7 @@ fn only_digests_and_pushes_grow_with_cluster_size() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn membership_changes_spread_within_the_time_bound() {
     // Upper bounds in ms for join, leave, first suspicion and death known to all; then the lower bound for the first
     // death.

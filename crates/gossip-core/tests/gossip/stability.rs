@@ -32,6 +32,7 @@ pub(crate) fn check_paused_node(nodes: u64, plan: Plan) -> Verdict {
 }
 
 #[test]
+#[ignore = "slow"]
 fn paused_node_does_not_affect_healthy_nodes() {
     for nodes in [3, 5, 25] {
         for seed in 0..20 {
@@ -45,6 +46,7 @@ fn paused_node_does_not_affect_healthy_nodes() {
 
 /// Several nodes pause at once, for different durations.
 #[test]
+#[ignore = "slow"]
 fn several_paused_nodes_do_not_affect_healthy_nodes() {
     for seed in 0..20 {
         let mut net = Net::joined(25, Plan { seed, ..Plan::default() });
@@ -69,6 +71,7 @@ pub(crate) fn check_slow_node(nodes: u64, plan: Plan) -> Verdict {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_node_extends_its_timeouts() {
     for nodes in [3, 5, 25] {
         let verdicts = (0..20).map(|seed| check_slow_node(nodes, Plan { seed, ..Plan::default() }));
@@ -98,6 +101,7 @@ pub(crate) fn check_one_way_partition(nodes: u64, plan: Plan, cut: Cut) -> Verdi
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_way_partition_does_not_affect_other_nodes() {
     for nodes in [3, 5, 25] {
         for cut in [Cut::Inbound, Cut::Outbound] {
@@ -128,6 +132,7 @@ pub(crate) fn suspicions_with_inbound_cut(plan: Plan) -> usize {
 
 /// A node that cannot receive suspects every peer. Once it is declared dead, its membership updates are ignored.
 #[test]
+#[ignore = "slow"]
 fn suspicions_from_a_dead_node_are_ignored() {
     for seed in 0..20 {
         assert_eq!(suspicions_with_inbound_cut(Plan { seed, ..Plan::default() }), 0, "seed {seed}");
@@ -151,6 +156,7 @@ pub(crate) fn deaths_within_sides(plan: Plan) -> Vec<(Time, u64, u64)> {
 /// Each side has declared the other dead. After the partition ends, those membership updates must not cause more nodes
 /// to be declared dead.
 #[test]
+#[ignore = "slow"]
 fn healing_a_partition_causes_no_false_deaths() {
     for seed in 0..20 {
         let deaths = deaths_within_sides(Plan { seed, ..Plan::default() });
@@ -160,6 +166,7 @@ fn healing_a_partition_causes_no_false_deaths() {
 
 /// If the link between two nodes is cut, indirect probes keep both from being suspected.
 #[test]
+#[ignore = "slow"]
 fn indirect_probes_bypass_a_cut_link() {
     for seed in 0..20 {
         let mut net = Net::joined(5, Plan { seed, ..Plan::default() });
@@ -170,6 +177,7 @@ fn indirect_probes_bypass_a_cut_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_percent_loss_causes_no_false_deaths() {
     for seed in 0..5 {
         let mut net = Net::joined(25, Plan { seed, loss: 0.1, ..Plan::default() });

@@ -88,6 +88,7 @@ fn a_capped_worker_leaves_items_unowned_and_a_removal_stops_its_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failing_item_is_restarted_and_reported_until_it_recovers() {
     let fixture = pool("exits\nstays\n");
     let script = r#"echo "checkpoint x$GOSSIP_CURSOR_TEXT" >&3; echo "$GOSSIP_CURSOR_TEXT" >> $1

@@ -82,6 +82,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn no_word_in_the_path_or_name_hides_a_random_value() {
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let alphabet: Vec<char> = ('a'..='z').chain('A'..='Z').chain('0'..='9').collect();
@@ -107,6 +108,7 @@ mod tests {
 
     /// A few random values resemble words by chance. docs/scanning.md states these limits.
     #[test]
+    #[ignore = "slow"]
     fn short_values_of_every_alphabet_are_reported() {
         const DIGITS: &str = "0123456789";
         const LOWER: &str = "abcdefghijklmnopqrstuvwxyz";

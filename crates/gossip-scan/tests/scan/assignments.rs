@@ -443,6 +443,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn any_text_is_parsed_into_secrets_that_it_contains(
         path in prop::sample::select(vec!["a.txt", "a.csv", "password"]),
         text in fragments(),

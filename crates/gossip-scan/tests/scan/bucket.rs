@@ -32,6 +32,7 @@ fn scan(folder: &Path, store: &Store, args: &[&str]) -> (i32, String, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_objects_give_the_report_of_ten_thousand_files() {
     let folder = folder();
     let store = Store::start(Faults { throttled: Some(97), cut: Some(101), ..Faults::default() });
@@ -76,6 +77,7 @@ fn a_store_with_another_listing_order_is_scanned_into_results_in_another_region(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_download_resumes_after_disconnects() {
     let folder = folder();
     let store = Store::start(Faults { cut: Some(3), ..Faults::default() });
@@ -91,6 +93,7 @@ fn a_large_download_resumes_after_disconnects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn objects_that_vanish_or_change_are_reported_as_unscanned() {
     let folder = folder();
     let faults = Faults { vanishes: Some("gone"), changes: Some("large"), ..Faults::default() };
@@ -138,6 +141,7 @@ fn each_error_is_one_line_that_says_what_to_change() {
 
 /// Workers scan one bucket, store their results in another, and are killed during the scan.
 #[test]
+#[ignore = "slow"]
 fn many_machines_share_a_bucket() {
     let folder = folder();
     let store = Store::start(Faults { throttled: Some(211), ..Faults::default() });
@@ -221,6 +225,7 @@ fn keys_come_from_a_profile_or_from_a_program() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn results_in_a_bucket_support_resuming_and_new_findings() {
     let folder = folder();
     let store = Store::start(Faults::default());

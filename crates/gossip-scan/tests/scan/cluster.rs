@@ -75,6 +75,7 @@ fn interrupt(count: usize, node: &str, workers: &mut [Child], start: impl Fn() -
 }
 
 #[test]
+#[ignore = "slow"]
 fn killed_workers_lose_and_repeat_nothing() {
     let temporary = tempfile::tempdir().expect("a folder");
     let folder = temporary.path();
@@ -159,6 +160,7 @@ fn a_worker_reads_each_file_once_although_it_splits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_distributed_history_scan_pins_refs_and_equals_the_local_scan() {
     let sandbox = Sandbox::new();
     let mut list = String::from("\u{feff}# all repositories\r\n\r\n");

@@ -60,6 +60,7 @@ fn compare(extension: &str, versions: &[(String, String)]) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_byte_that_completes_any_example_is_noticed() {
     let rules = Rules::builtin(false).expect("valid rules");
     let mut random = ChaCha8Rng::seed_from_u64(1);

@@ -140,6 +140,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow"]
 fn chunked_scanning_finds_the_same_as_a_whole_file_scan() {
     let rules = "[[rules]]\nid = 'a'\nregex = '''tok_(\\d{9})'''\nkeywords = ['tok_']\n";
     let engine = engine(rules);

@@ -23,7 +23,6 @@ fn export(folder: &Path, args: &[&str]) {
     sqlite(folder, &scan.output().expect("it runs").stdout);
 }
 
-/// Needs sqlite3. `make test` runs this test if it is installed.
 #[test]
 #[ignore = "needs the program sqlite3"]
 fn loading_a_report_is_idempotent_and_a_later_one_adds_new_rows() {

@@ -11,6 +11,7 @@ fn git(folder: &Path, args: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deleted_secret_is_found_once_with_its_first_commit() {
     let temporary = tempfile::tempdir().expect("a folder");
     let folder = temporary.path();

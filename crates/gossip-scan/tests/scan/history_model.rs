@@ -121,6 +121,7 @@ fn check(sandbox: &Sandbox, args: &str, commits: &[Commit], scanned: &BTreeSet<u
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_secret_in_any_tree_is_reported_with_a_commit_that_added_it() {
     let mut findings = 0;
     for seed in 0..16 {

@@ -235,6 +235,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_key_is_reported_once_whatever_fails() {
     for seed in 0..3_000 {
         assert!(World::new(seed, None).run(), "seed {seed}");
@@ -242,6 +243,7 @@ fn each_key_is_reported_once_whatever_fails() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn planted_bugs_are_detected() {
     for bug in [Bug::CheckpointFirst, Bug::NoFence, Bug::ReadOrphans, Bug::SkipOne, Bug::KeepRefused] {
         let wrong = (0..300).filter(|seed| !World::new(*seed, Some(bug)).run()).count();

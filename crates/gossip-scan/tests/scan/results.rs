@@ -37,25 +37,34 @@ fn corpus(files: usize, filler: usize) -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_scan_resumes_and_gives_the_same_report() {
-    let corpus = corpus(600, 100_000);
+    let corpus = corpus(600, 5_000);
     let folder = corpus.path();
+    // So many findings fill a page, so that even a fast scan commits one early.
+    let tokens: Vec<String> = (1_000..2_000).map(|number| format!("tok_{number:016}\n")).collect();
+    fs::write(folder.join("src/0/0-many.txt"), tokens.concat()).expect("a file");
     let (code, expected, _) = report(folder, &["--format", "jsonl"]);
-    assert!(code == 1 && expected.lines().count() == 120);
-    let mut resumes = 0;
-    let mut is_open = false;
-    for wait in [20, 300, 600, 2_500].map(Duration::from_millis) {
-        let mut scan = scan(folder, &["--results", "audit", "-j", "1"]);
-        let mut child = scan.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it runs");
-        std::thread::sleep(wait);
-        child.kill().expect("a child");
-        child.wait().expect("a child");
+    assert!(code == 1 && expected.lines().count() == 1_120);
+    let is_between_pages = || {
         let state = fs::read_to_string(folder.join("audit/state.json")).unwrap_or_default();
         let state: serde_json::Value = serde_json::from_str(&state).unwrap_or_default();
-        is_open = state["current"]["cursor"].is_object();
-        resumes += usize::from(is_open);
+        state["current"]["cursor"].is_object()
+    };
+    let kill_after = |wait: &dyn Fn()| {
+        let mut scan = scan(folder, &["--results", "audit", "-j", "1"]);
+        let mut child = scan.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it runs");
+        wait();
+        child.kill().expect("a child");
+        child.wait().expect("a child");
+    };
+    kill_after(&|| std::thread::sleep(Duration::from_millis(20)));
+    kill_after(&|| gossip_programs::until("the first page", is_between_pages));
+    assert!(is_between_pages(), "no scan was killed between two pages");
+    for wait in [300, 600].map(Duration::from_millis) {
+        kill_after(&|| std::thread::sleep(wait));
     }
-    assert!(resumes > 0, "no scan was killed between two pages");
+    let is_open = is_between_pages();
     let (code, found, words) = report(folder, &["--results", "audit", "--format", "jsonl"]);
     assert_eq!((code, found), (1, expected));
     assert_eq!(words.starts_with("Resuming after src/"), is_open, "{words}");

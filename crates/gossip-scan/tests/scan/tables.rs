@@ -47,6 +47,7 @@ fn hashes_and_other_columns_are_not_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rows_are_found_at_their_own_lines_in_every_part_of_a_large_file() {
     let [value] = values();
     let sandbox = Sandbox::new();

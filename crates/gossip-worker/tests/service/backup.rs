@@ -50,6 +50,7 @@ async fn cursor(cluster: &Cluster, node: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_is_restored_from_a_backup_taken_under_load() {
     let mut lost = Cluster::start(3, &["--snapshot-entries", "200"]).await;
     lost.prepare(1).await;
@@ -105,6 +106,7 @@ async fn a_cluster_is_restored_from_a_backup_taken_under_load() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_folder_is_enough_when_the_majority_is_lost() {
     let mut lost = Cluster::start(3, &[]).await;
     lost.prepare(1).await;
@@ -173,6 +175,7 @@ fn back_up(cluster: &Cluster, file: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn fences_rise_with_each_restore_whichever_backup_it_uses() {
     let files = tempfile::tempdir().unwrap();
     let [monday, tuesday, wednesday] = ["monday", "tuesday", "wednesday"].map(|name| files.path().join(name));
@@ -203,6 +206,7 @@ async fn fences_rise_with_each_restore_whichever_backup_it_uses() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_served() {
     let lost = Cluster::start(1, &[]).await;
     lost.prepare(500).await;
@@ -245,9 +249,9 @@ async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_serv
     assert!(shard.lease.is_some(), "{shard:?}");
 }
 
-/// Prints the times of a backup and a restore. It is slow and asserts no time, so it only runs on request.
+/// Prints the times of a backup and a restore. It asserts no time. To measure, use `--release` and `--nocapture`.
 #[tokio::test]
-#[ignore = "measures: run it with --release --ignored --nocapture"]
+#[ignore = "slow"]
 async fn measure_a_backup_of_100_000_shards_under_load() {
     let lost = Cluster::start(3, &[]).await;
     for run in 0..10 {
@@ -256,7 +260,10 @@ async fn measure_a_backup_of_100_000_shards_under_load() {
         let shard =
             |n: u32| ShardSpec { metadata: vec![7; 100], ..ShardSpec::new(format!("s{n}"), key(n), key(n + 1)) };
         lost.client.create_run(OpId::random(), &name, Vec::new()).await.unwrap();
-        lost.client.register_shards(OpId::random(), &name, (0..10_000).map(shard).collect(), true).await.unwrap();
+        lost.client_with_long_attempts()
+            .register_shards(OpId::random(), &name, (0..10_000).map(shard).collect(), true)
+            .await
+            .unwrap();
     }
     let done = Arc::new(AtomicU64::new(0));
     for worker in 0..16 {

@@ -17,6 +17,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn any_corruption_fails_the_start_with_a_message() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.journaled().await;

@@ -15,6 +15,7 @@ fn digest(cluster: &Cluster, timeout: &str) -> (Option<i32>, Value) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_agree_under_load_and_after_a_restart_and_a_missing_node_prevents_the_verdict() {
     let mut cluster = Cluster::start(3, &["--snapshot-entries", "100"]).await;
     cluster.prepare(1).await;

@@ -15,6 +15,7 @@ const SLOTS: usize = 4_096;
 
 /// Nothing commits during the flood, so the result does not depend on the machine's speed.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_flood_of_claims_rejects_neither_holders_nor_other_tenants() {
     let clock = tempfile::NamedTempFile::new().unwrap();
     let control = clock.path().display().to_string();

@@ -4,16 +4,6 @@ use gossip_client::{RunStatus, ShardSpec};
 
 use crate::kit::Cluster;
 
-mod example {
-    include!("../../../gossip-client/examples/first_worker.rs");
-
-    #[test]
-    #[ignore = "a program of its own: the other test starts it"]
-    fn runs() {
-        main().unwrap();
-    }
-}
-
 #[tokio::test]
 async fn the_example_processes_every_shard_and_completes_the_run() {
     let cluster = Cluster::start(1, &[]).await;
@@ -22,9 +12,7 @@ async fn the_example_processes_every_shard_and_completes_the_run() {
     client.create_run(client.op_id(), "demo", vec![]).await.unwrap();
     client.register_shards(client.op_id(), "demo", shards, true).await.unwrap();
 
-    let program = std::env::current_exe().unwrap();
-    let ended = gossip_programs::isolated(program)
-        .args(["--exact", "first_worker::example::runs", "--ignored", "--nocapture"])
+    let ended = gossip_programs::isolated(gossip_programs::example("first_worker"))
         .env("GOSSIP_ENDPOINTS", &cluster.nodes[0].address)
         .output()
         .unwrap();

@@ -30,6 +30,7 @@ fn idle() -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn invalid_input_on_the_ports_does_not_disrupt_the_cluster() {
     let cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;

@@ -33,6 +33,7 @@ async fn hints(node: &Client) -> [Option<String>; 2] {
 
 /// Two of three nodes die. The survivor stops redirecting to them once it detects that.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_survivor_stops_naming_a_dead_leader() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;

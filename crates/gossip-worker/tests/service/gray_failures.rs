@@ -59,6 +59,7 @@ async fn is_recorded(cluster: &Cluster, node: usize, address: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn stale_names_are_used_while_they_work_and_never_recorded() {
     let addresses = free_addresses(3);
     let names = [Name::of(&addresses[0]).await, Name::of(&addresses[1]).await, Name::of(&addresses[2]).await];

@@ -101,6 +101,7 @@ fn is_last(step: usize, was_interrupted: bool) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn add_and_remove_can_be_repeated_after_a_kill_at_each_step() {
     let (mut cluster, address) = start().await;
     for victim in [Victim::Command, Victim::Node] {
@@ -119,6 +120,7 @@ async fn add_and_remove_can_be_repeated_after_a_kill_at_each_step() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn replace_can_be_repeated_after_a_kill_at_each_step() {
     let (mut cluster, address) = start().await;
     succeed(&cluster, &["add", "n4", &address]);
@@ -139,6 +141,7 @@ async fn replace_can_be_repeated_after_a_kill_at_each_step() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn backup_can_be_repeated_after_a_kill_at_each_step_and_leaves_no_other_file() {
     let (mut cluster, _) = start().await;
     let folder = tempfile::tempdir().unwrap();
@@ -165,6 +168,7 @@ async fn backup_can_be_repeated_after_a_kill_at_each_step_and_leaves_no_other_fi
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_finished_add_or_remove_succeeds_again_but_a_mistake_is_an_error() {
     let (mut cluster, address) = start().await;
     assert!(succeed(&cluster, &["add", "n4", &address, "--json"]).contains("\"changed\":true"));

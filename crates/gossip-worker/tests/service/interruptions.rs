@@ -61,6 +61,7 @@ async fn a_node_that_was_removed_before_its_first_snapshot_exits() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn bootstrap_level_change_and_join_survive_repeated_kills() {
     let mut addresses = free_addresses(4);
     let fourth = addresses.remove(3);
@@ -149,6 +150,7 @@ async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_snapshot_arrives_over_a_slow_link_while_the_leader_keeps_writing() {
     let cluster = Cluster::start(1, &["--snapshot-entries", "100"]).await;
     cluster.prepare(1).await;

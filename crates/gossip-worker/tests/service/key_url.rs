@@ -161,6 +161,7 @@ async fn a_key_rotation_fails_no_call_and_forged_tokens_cause_few_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_last_valid_keys_survive_every_failure_of_the_issuer() {
     let [old, new] = ["1", "2"].map(Issuer::new);
     let server = KeyServer::start(ok(&keys(&[&old])));

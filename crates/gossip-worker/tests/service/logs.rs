@@ -86,6 +86,7 @@ async fn a_closed_log_pipe_does_not_stop_the_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_blocked_log_pipe_does_not_block_the_node() {
     // A pipe buffers 64 KiB.
     let mut node = Alone::start(Stdio::piped(), &["--log", "trace"]).await;

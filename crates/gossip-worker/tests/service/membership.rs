@@ -56,6 +56,7 @@ impl Load {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn from_three_nodes_to_five_and_back_under_load() {
     let mut cluster = Cluster::start(3, &["--snapshot-entries", "200"]).await;
     cluster.prepare(1).await;
@@ -87,6 +88,7 @@ async fn from_three_nodes_to_five_and_back_under_load() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_was_down_during_compaction_catches_up_by_snapshot() {
     let mut cluster = Cluster::start(3, &["--snapshot-entries", "100"]).await;
     cluster.prepare(1).await;

@@ -77,6 +77,7 @@ async fn a_founder_can_advertise_another_address_at_its_first_start() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_addresses_may_change_at_once() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;

@@ -21,6 +21,7 @@ async fn acquire(client: &Client, shard: usize) -> Result<LeaseRef, Error> {
 
 /// Uses more workers than the number of calls that a stream can queue.
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_worker_of_a_busy_client_gets_its_own_responses_and_errors() {
     const WORKERS: usize = 3_000;
     let metrics = free_addresses(1).remove(0);

@@ -18,6 +18,7 @@ async fn create(client: &Client, run: &str) -> Result<(), Error> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_full_tenant_is_refused_but_its_holders_and_other_tenants_are_served() {
     // The smallest node decides.
     let memory = |name: &str| vec!["--memory-mib".into(), if name == "n2" { "128" } else { "4096" }.into()];

@@ -200,6 +200,7 @@ async fn status_names_the_cause_for_each_node_without_a_result() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_rejects_a_renewal_without_client_auth_and_is_not_ready_while_its_certificate_is_expired() {
     let setup = Setup::new().await;
     let log_has = async |text| until(text, async || setup.cluster.nodes[0].log().contains(text)).await;
@@ -241,6 +242,7 @@ async fn only_a_member_can_forward_and_the_audit_log_names_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_worker_retries_while_its_token_is_being_renewed() {
     let setup = Setup::new().await;
     setup.write_token(3600);

@@ -204,13 +204,6 @@ fn the_audited_calls_match_the_documentation() {
 }
 
 #[tokio::test]
-#[ignore = "needs a node with planted bugs in GOSSIP_TEST_WORKER: `tools/test` has one"]
-async fn a_check_that_is_left_out_is_found() {
-    let found = differences(&["--unsafe-testing", "--mutant", "tenant-unchecked"]).await;
-    assert!(found.iter().any(|line| line.starts_with("worker/other Claim: None")), "{found:#?}");
-}
-
-#[tokio::test]
 async fn the_audit_log_names_caller_tenant_run_and_op_id_of_changes_and_refusals() {
     let certs = Certs::of_three_nodes();
     certs.make(&["client", "worker/search"]);
@@ -227,4 +220,15 @@ async fn the_audit_log_names_caller_tenant_run_and_op_id_of_changes_and_refusals
         until(outcome, is_logged).await;
     }
     assert!(cluster.nodes[0].log().len() < 50_000, "a caller can fill the log");
+}
+
+#[cfg(feature = "mutants")]
+mod mutants {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_check_that_is_left_out_is_found() {
+        let found = differences(&["--unsafe-testing", "--mutant", "tenant-unchecked"]).await;
+        assert!(found.iter().any(|line| line.starts_with("worker/other Claim: None")), "{found:#?}");
+    }
 }

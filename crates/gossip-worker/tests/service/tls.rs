@@ -117,6 +117,7 @@ fn strs(all: &[String]) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn from_plain_to_tls_in_two_rolling_restarts() {
     let certs = Certs::of_three_nodes();
     let metrics = free_addresses(3);
@@ -159,6 +160,7 @@ async fn from_plain_to_tls_in_two_rolling_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_ca_rotates_under_load_and_a_partial_update_is_ignored() {
     let old = Certs::of_three_nodes();
     let new = Certs::of_three_nodes();

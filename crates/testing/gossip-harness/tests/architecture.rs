@@ -86,7 +86,7 @@ fn tests_and_planted_bugs_change_no_feature_of_a_dependency() {
 }
 
 #[test]
-#[ignore = "downloads the clients that only `make bench` needs: `tools/test` runs it"]
+#[ignore = "downloads the clients that only `make bench` needs"]
 fn benchmarks_change_no_feature_of_a_dependency() {
     assert_same_features("--edges=normal,build --features=peers");
 }

@@ -21,7 +21,12 @@ pub fn path(name: &str) -> PathBuf {
     }
     // After a failed build, each test reports the compiler's error instead of a poisoned lock.
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    built.entry(name.to_owned()).or_insert_with(|| build(name)).clone()
+    built.entry(name.to_owned()).or_insert_with(|| build("--bin", name)).clone()
+}
+
+/// Like [`path`], for an example.
+pub fn example(name: &str) -> PathBuf {
+    build("--example", name)
 }
 
 /// A command that does not inherit the user's `GOSSIP_*` variables.
@@ -40,9 +45,9 @@ pub fn command(name: &str) -> Command {
     isolated(path(name))
 }
 
-fn build(name: &str) -> PathBuf {
+fn build(kind: &str, name: &str) -> PathBuf {
     let mut cargo = cargo_build();
-    let output = cargo.args(["--bin", name]).output().expect("cargo starts");
+    let output = cargo.args([kind, name]).output().expect("cargo starts");
     assert!(output.status.success(), "building {name} failed:\n{}", String::from_utf8_lossy(&output.stderr));
     let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<serde_json::Value>();
     let mut programs = messages.filter_map(|message| message.ok()?["executable"].as_str().map(PathBuf::from));

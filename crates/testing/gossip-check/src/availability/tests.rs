@@ -319,3 +319,15 @@ fn a_long_outage_during_a_long_stall_is_no_pass() {
     );
     assert_eq!(verdict(7_200).validity, Validity::Unknown);
 }
+
+#[test]
+fn a_custom_step_excuses_an_outage_only_while_it_runs_and_only_by_its_effects() {
+    let fails = |effects: &str, end: i64| {
+        let step = format!(r#"custom :step 0 :value {{:name "x" :nodes ["n1" "n2"] :effects [{effects}]}}"#);
+        with(&step).nemesis(end, &step).outage(1_000, 30_000).fails_a1()
+    };
+    for effect in [":restarts-node", ":interrupts-node"] {
+        assert_eq!([29_000, 2_000].map(|end| fails(effect, end)), [false, true], "{effect}");
+    }
+    assert!(fails("", 29_000));
+}

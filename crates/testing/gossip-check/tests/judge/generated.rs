@@ -26,6 +26,7 @@ fn add(op: &mut Op, key: &str, by: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn valid_histories_pass() {
     for seed in 0..300 {
         let ops = generate::shards(&Shape { seed, ..SHAPE });
@@ -68,6 +69,7 @@ fn assert_corruption_is_found(f: &str, corrupt: impl Fn(&mut Op)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_fence_or_lease_clock_is_found() {
     assert_corruption_is_found("read-shard", |op| add(op, "fence", 100));
     assert_corruption_is_found("acquire", |op| add(op, "fence", 100));

@@ -120,6 +120,7 @@ fn judged(ops: &[Op], replay: bool) -> Verdict {
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_generated_by_the_model_pass() {
     for (seed, replay) in (0..100).flat_map(|seed| [(seed, true), (seed, false)]) {
         let verdict = judged(&history(seed), replay);
@@ -128,6 +129,7 @@ fn histories_generated_by_the_model_pass() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_search_passes_whichever_responses_are_lost() {
     for seed in 0..300 {
         let mut ops = history(seed);
@@ -144,6 +146,7 @@ fn the_search_passes_whichever_responses_are_lost() {
 
 /// The first response after the grant may fit both calls. Only a later one shows which took effect.
 #[test]
+#[ignore = "slow"]
 fn the_replay_finds_which_of_two_unanswered_grants_took_effect() {
     let mut refuted = 0;
     for seed in 0..100 {
@@ -194,6 +197,7 @@ fn is_repeated(op: &Op) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_wrong_response_violates_its_invariant() {
     let other = |value: &Value| match value {
         Value::Int(number) => Value::Int(number - 1_000),
@@ -225,6 +229,7 @@ fn each_wrong_response_violates_its_invariant() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_wrongly_accepted_request_violates_its_invariant() {
     for (f, reason, id) in [
         ("acquire", "lease-held", "S1"),
@@ -262,6 +267,7 @@ fn each_wrongly_accepted_request_violates_its_invariant() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_state_violates_its_invariant() {
     let refuse = |reason| move |op: &mut Op| *op = Op { typ: OpType::Fail, ..op.clone() }.with_error(reason, "");
     let first =

@@ -90,6 +90,7 @@ fn check_bounds(mut net: Net, messages_below: f64, median_below: u64, max_below:
 }
 
 #[test]
+#[ignore = "slow"]
 fn broadcast_meets_the_bounds_of_3d() {
     assert_eq!(check_bounds(Net::new(25, 1, 300, 100), 30.0, 400, 600), Ok(()));
 }
@@ -116,6 +117,7 @@ fn slowest_after_a_partition(mut net: Net, side: &[usize]) -> u64 {
 
 /// The report's bound: 2 s to reconnect, and then ceil(log2 n) rounds.
 #[test]
+#[ignore = "slow"]
 fn values_arrive_within_log_n_rounds_after_a_partition() {
     for (nodes, latency, side, rounds) in [(5, 0, &[0][..], 3), (5, 0, &[1, 2], 3), (25, 100, &[3], 5)] {
         let slowest = slowest_after_a_partition(Net::new(nodes, 1, 300, latency), side);

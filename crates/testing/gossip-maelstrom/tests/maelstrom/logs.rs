@@ -194,6 +194,7 @@ fn commits(calls: &[Call]) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn logs_keep_what_they_acknowledge_under_any_faults() {
     let mut sent = 0;
     let mut committed = 0;
@@ -305,6 +306,7 @@ fn cost(nodes: usize) -> (usize, f64) {
 
 /// `docs/testing.md` explains the bound for five nodes.
 #[test]
+#[ignore = "slow"]
 fn logs_cost_less_than_one_message_per_operation_on_two_nodes() {
     for (nodes, least, most) in [(2, 2500, 0.7), (5, 5000, 1.4)] {
         let (operations, messages) = cost(nodes);

@@ -61,6 +61,7 @@ fn check_key(calls: &[Call], key: u64) -> Outcome<Option<i64>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn registers_are_linearizable_under_any_faults() {
     let mut effects: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in 1..=25 {
@@ -86,6 +87,7 @@ fn registers_are_linearizable_under_any_faults() {
 
 /// Shows that the checker can fail, by making one read stale.
 #[test]
+#[ignore = "slow"]
 fn injected_stale_read_is_detected() {
     let mut calls = load(1);
     let read = |call: &Call| call.kind() == "read" && call.answer().is_some();

@@ -171,6 +171,7 @@ fn lists(net: &mut Net, node: usize) -> Lists {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transactions_are_strictly_serializable_under_any_faults() {
     let mut done = 0;
     let mut unknown = 0;

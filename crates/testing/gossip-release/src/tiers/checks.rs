@@ -1,4 +1,4 @@
-//! Runs `make test` and the compatibility checks.
+//! Runs `make test-all` and the compatibility checks.
 
 use std::time::Instant;
 
@@ -39,7 +39,9 @@ pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
     let file = record.new_path("test.json")?;
     // Do not run this through make, which uses the same exit code for every failure.
     let mut command = process::command("tools/test");
-    command.arg("--result-file").arg(&file);
+    command.args(["--all", "--result-file"]).arg(&file);
+    // The simulator must also find each planted bug without its stored seed.
+    command.env("SEARCH_SEEDS", "1");
     let exit = process::run_logged(command, &record.new_path("test.log")?)?;
     let rows = process::read_result(&file).map(|Steps { steps }| step_rows(&steps));
     record.add_result(Tier::Test, exit, "test.log", rows)
@@ -58,7 +60,7 @@ fn step_rows(steps: &[Step]) -> Vec<Row> {
     let failures: Vec<String> =
         with(StepResult::Failed).map(|step| format!("failed: {} ({})", step.name, step.detail)).collect();
     let row = |what: &str, verdict, note: &str| Row {
-        command: "make test".into(),
+        command: "SEARCH_SEEDS=1 make test-all".into(),
         ..Row::new(Tier::Test, what, verdict, note)
     };
     let total = Row {

@@ -120,6 +120,7 @@ fn a_nightly_that_is_killed_does_not_leave_a_valid_summary() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     let checkout = checkout();
     checkout.expect(0, "tools/nightly jepsen");
@@ -141,6 +142,7 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs() {
     let checkout = checkout();
     let (workloads, nemeses) = (Kind::ALL.len(), Nemesis::matrix().count());

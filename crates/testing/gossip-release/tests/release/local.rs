@@ -68,6 +68,7 @@ fn the_local_tier_has_the_verdict_of_each_run() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_local_tier_includes_tls_and_an_upgrade() {
     let checkout = checkout(CRASHES);
     wrap_verify(&checkout, "[[ $* == *--nemesis* ]] || set -- \"$@\" --nemesis none");

@@ -20,6 +20,7 @@ fn checkout(valid: &str, after: &str) -> Checkout {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_verdict_reaches_the_exit_code_and_the_row() {
     for (valid, after, code, verdict) in [
         ("true", "exit 0", 0, "valid"),

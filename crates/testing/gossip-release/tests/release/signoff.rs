@@ -52,6 +52,7 @@ fn passed() -> Checkout {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sign_off_with_every_run_is_valid() {
     let checkout = passed();
     checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
@@ -81,6 +82,7 @@ fn a_sign_off_with_every_run_is_valid() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
     let checkout = passed();
     for (edit, code, line) in [

@@ -1,5 +1,7 @@
 //! The steps of `tools/test`, and the tiers `test` and `compatibility`.
 
+use std::collections::BTreeSet;
+
 use crate::checkout::{Checkout, assert_line};
 
 /// Replaces the steps of `tools/test`, but not the code that records them.
@@ -18,10 +20,11 @@ fn with_real_script() -> Checkout {
     for name in ["shellcheck", "actionlint", "cargo-deny", "clj-kondo", "cargo-semver-checks", "sqlite3", "rustup"] {
         checkout.script(&format!("path/{name}"), "true");
     }
-    for name in ["path/ruff", "path/mypy", "path/pytest", "tools/format-clojure", "tools/readme"] {
+    for name in ["path/npm", "path/ruff", "path/mypy", "path/pytest", "tools/format-clojure", "tools/readme"] {
         checkout.script(name, "true");
     }
     checkout.script("target/debug/gossip-verify", "true");
+    checkout.expect(0, "echo 'check_groups() { :; }' >>tools/lib/rust-tests.sh");
     checkout
 }
 
@@ -46,7 +49,7 @@ fn a_skipped_step_fails_strict_mode_and_makes_the_tier_unknown() {
     checkout.expect(2, "make test ARGS=--strict");
     checkout.expect(254, "tools/test --strikt");
     checkout.expect(2, "tools/nightly test");
-    checkout.assert_row("test|lint|-|-|-|skipped|#|-|no linter|make test");
+    checkout.assert_row("test|lint|-|-|-|skipped|#|-|no linter|SEARCH_SEEDS=1 make test-all");
     let checkout = with_steps("step first true");
     checkout.expect(0, "make test ARGS=--strict");
     checkout.expect(0, "tools/nightly test");
@@ -62,13 +65,51 @@ fn tests_that_end_early_or_have_no_steps_are_unknown() {
 #[test]
 fn every_step_is_listed_even_without_history_or_a_build() {
     let checkout = with_real_script();
-    let output = checkout.expect(0, "tools/test --result-file steps.json");
+    let output = checkout.expect(0, "tools/test --all --result-file steps.json");
     assert_line(&output, "skipped * client's API of the last release (commit * is not in this clone)");
     let all = step_names(&checkout);
     checkout.script("path/cargo", "[[ $1 != build ]]");
-    let output = checkout.expect(1, "tools/test --result-file steps.json");
+    let output = checkout.expect(1, "tools/test --all --result-file steps.json");
     assert_line(&output, "skipped * cargo test (the build failed)");
     assert_eq!(step_names(&checkout), all);
+}
+
+#[test]
+fn the_two_parts_together_are_all_steps_and_share_only_the_build() {
+    let checkout = with_real_script();
+    let [quick, rest, all, strict] = ["", "--rest", "--all", "--strict"].map(|option| {
+        checkout.expect(0, &format!("tools/test {option} --result-file steps.json || true"));
+        BTreeSet::from_iter(step_names(&checkout))
+    });
+    assert_eq!(&quick | &rest, all);
+    assert_eq!(strict, all);
+    assert_eq!(Vec::from_iter(&quick & &rest), [r#""build""#]);
+}
+
+#[test]
+fn the_toolchain_is_changed_only_on_request() {
+    let checkout = with_real_script();
+    checkout.script("path/rustup", "touch installed");
+    checkout.expect(0, "make test-all && test ! -e installed");
+    checkout.expect(0, "make test-all ARGS=--install && test -e installed");
+}
+
+#[test]
+fn the_users_settings_reach_no_step() {
+    let checkout = with_real_script();
+    checkout.script("path/cargo", "[[ -z $GOSSIP_TENANT ]]");
+    checkout.expect(0, "GOSSIP_TENANT=mine make test");
+}
+
+#[test]
+fn another_system_than_linux_is_refused_before_the_build() {
+    let checkout = with_real_script();
+    checkout.script("path/uname", "echo Darwin");
+    checkout.script("path/cargo", "touch built");
+    for command in ["make test", "make verify"] {
+        assert!(checkout.expect(2, command).contains("make jepsen"));
+    }
+    assert!(!checkout.path("built").exists());
 }
 
 #[test]
@@ -76,7 +117,7 @@ fn the_tests_use_the_development_build() {
     let checkout = with_real_script();
     checkout.script("path/cargo", "[[ $CARGO_TARGET_DIR == $PWD/target && $* != *--release* ]]");
     checkout.script("jepsen/gossip-rs/bin/test", "[[ $GOSSIP_BIN_DIR == $PWD/target/debug ]]");
-    assert_line(&checkout.expect(0, "tools/test"), "passed * s  build");
+    assert_line(&checkout.expect(0, "tools/test --all"), "passed * s  build");
 }
 
 #[test]
@@ -87,12 +128,18 @@ fn the_compatibility_tier_has_the_verdict_of_each_check() {
     checkout.expect(0, "echo last_release=HEAD >tools/lib/released.sh");
     checkout.script("path/cargo-semver-checks", "true");
     checkout.write("crates/gossip-proto/proto/a.proto", "");
+    checkout.write("crates/gossip-client/src/lib.rs", "pub use gossip_proto::v1::A;");
     checkout.expect(0, "git add crates");
     checkout.commit();
     for (exit, code, verdict) in [(0, 0, "valid"), (100, 1, "INVALID"), (101, 2, "unknown")] {
-        checkout.script("path/buf", &format!("exit {exit}"));
+        checkout.script("path/buf", &format!("[[ $1 != breaking ]] || exit {exit}"));
         checkout.expect(code, "tools/nightly compatibility");
         checkout.assert_row(&format!("compatibility|contract|*|{verdict}|*|tools/lint contract"));
         checkout.assert_row("compatibility|api|*|valid|*");
     }
+    checkout.script("path/buf", "cat $2/a.proto");
+    checkout.write("crates/gossip-proto/proto/a.proto", "a new field");
+    assert!(checkout.expect(100, "tools/lint api").contains("gossip_client::A has changed"));
+    checkout.write("crates/gossip-client/src/lib.rs", "");
+    assert!(checkout.expect(100, "tools/lint api").contains("no longer exports"));
 }

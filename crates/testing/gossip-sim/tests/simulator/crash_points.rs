@@ -154,6 +154,7 @@ fn the_scenario_creates_and_removes_segments() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_loss_at_any_operation_loses_nothing_acknowledged() {
     let steps = scenario();
     at_every_operation(&steps, Failure::Crash, |fs, done, operation| {
@@ -168,6 +169,7 @@ fn a_power_loss_at_any_operation_loses_nothing_acknowledged() {
 
 /// The second process finds the unsynced writes of the first process in the cache.
 #[test]
+#[ignore = "slow"]
 fn a_kill_at_any_operation_and_a_power_loss_during_recovery_lose_nothing_acknowledged() {
     let steps = scenario();
     at_every_operation(&steps, Failure::Crash, |fs, done, operation| {

@@ -10,6 +10,7 @@ fn plan(seed: u64, level: Level, length: Length) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_twice_gives_the_same_trace_and_history() {
     for level in Level::ALL {
         for seed in 1..=3 {

@@ -37,6 +37,7 @@ fn a_history_that_is_read_back_gets_the_same_verdict() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn faults_are_recorded_under_the_names_that_all_tiers_use() {
     let mut recorded: Vec<String> = Vec::new();
     for seed in (4..200).step_by(4) {
@@ -57,6 +58,7 @@ fn answered(op: &Op) -> Option<(&str, &str)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
     let mut recorded: BTreeMap<String, u32> = BTreeMap::new();
     for seed in (4..400).step_by(4) {

@@ -247,6 +247,7 @@ fn violated(design: Design) -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_correct_design_satisfies_all_properties() {
     let checker = CORRECT.checker().spawn_bfs().join();
     assert!(checker.is_done());
@@ -255,6 +256,7 @@ fn the_correct_design_satisfies_all_properties() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_fencing_a_late_write_overwrites_a_newer_one() {
     let design = Design { fenced: false, ..CORRECT };
     assert_eq!(violated(design), [WRITES]);
@@ -268,21 +270,25 @@ fn without_fencing_a_late_write_overwrites_a_newer_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn drift_beyond_the_margin_overlaps_leases_but_loses_no_write() {
     assert_eq!(violated(Design { drift: MARGIN + 1, ..CORRECT }), [LEASES]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn wall_clock_stamps_overlap_leases_but_lose_no_write() {
     assert_eq!(violated(Design { jump: 3, ..CORRECT }), [LEASES]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn timing_from_the_response_overlaps_leases_but_loses_no_write() {
     assert_eq!(violated(Design { counts_from_request: false, ..CORRECT }), [LEASES]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn restarting_the_lease_clock_makes_stamps_decrease() {
     assert_eq!(violated(Design { continues_clock: false, ..CORRECT }), [STAMPS]);
 }

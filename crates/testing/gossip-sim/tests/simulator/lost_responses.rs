@@ -73,6 +73,7 @@ fn verdict(ops: &[Op]) -> Verdict {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_correct_history_never_fails() {
     let mut failures = Vec::new();
     let mut verdicts: HashMap<Validity, u64> = HashMap::new();

@@ -11,6 +11,7 @@ use gossip_sim::invariants::model::Model;
 use crate::model::worker;
 
 #[test]
+#[ignore = "slow"]
 fn the_model_agrees_at_the_limits_on_members_items_tenants_and_op_ids() {
     let mut state = State::new(Quotas::default(), Planted::NONE);
     let mut model = Model::new(service::Quotas { runs: 10_000, shards: 1_000_000 });

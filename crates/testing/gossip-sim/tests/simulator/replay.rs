@@ -8,6 +8,7 @@ use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
 
 #[test]
+#[ignore = "slow"]
 fn correct_runs_pass_the_log_replay() {
     let mut failures = Vec::new();
     for level in [Level::NoFaults, Level::CommonFaults, Level::AllFaults] {
@@ -26,6 +27,7 @@ fn correct_runs_pass_the_log_replay() {
 
 /// Nodes of the previous release send no log indexes.
 #[test]
+#[ignore = "slow"]
 fn correct_runs_without_log_indexes_pass_the_linearizability_search() {
     let mut failures = Vec::new();
     for level in [Level::NoFaults, Level::CommonFaults, Level::AllFaults] {

@@ -12,6 +12,7 @@ fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_file_is_scanned_once_whatever_fails() {
     for level in [NoFaults, CommonFaults, AllFaults] {
         let mut stranded = 0;

@@ -26,6 +26,7 @@ fn machine(arguments: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_histories_agree_with_the_model_and_reach_every_outcome() {
     let report = thorough_sweep(800, 250);
     assert_eq!(report.missing(), Vec::<String>::new());
@@ -38,6 +39,7 @@ fn random_histories_agree_with_the_model_and_reach_every_outcome() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_histories_agree_with_the_model() {
     thorough_sweep(20, 2_500);
 }

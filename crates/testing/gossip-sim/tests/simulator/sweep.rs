@@ -24,12 +24,14 @@ fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
 }
 
 #[test]
+#[ignore = "slow"]
 fn level_1_passes_with_full_coverage() {
     let result = passing_sweep(Level::NoFaults, 120);
     assert_eq!(result.coverage.missing(Level::NoFaults), Vec::<&str>::new());
 }
 
 #[test]
+#[ignore = "slow"]
 fn level_2_passes() {
     let result = passing_sweep(Level::CommonFaults, 160);
     // A short sweep may miss a few rare events. `gossip-sim sweep` must reach all of them.
@@ -38,6 +40,7 @@ fn level_2_passes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn level_3_passes() {
     let result = passing_sweep(Level::AllFaults, 160);
     let missing = result.coverage.missing(Level::AllFaults);
@@ -45,11 +48,13 @@ fn level_3_passes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn swarm_level_passes() {
     passing_sweep(Level::Swarm, 100);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
     let excluded = |level: Level| Fault::ALL.iter().copied().filter(move |&fault| !level.faults().has(fault));
     assert_eq!(excluded(Level::NoFaults).count(), Fault::ALL.len());

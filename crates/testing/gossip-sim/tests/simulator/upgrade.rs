@@ -5,6 +5,7 @@ use gossip_sim::reach::{Coverage, Event, Kind};
 use gossip_sim::run::{Plan, run};
 
 #[test]
+#[ignore = "slow"]
 fn an_upgrade_under_load_ends_at_the_new_level_and_nothing_is_lost() {
     let mut coverage = Coverage::default();
     for seed in 1..=30 {

@@ -273,3 +273,16 @@ fn starvation_before_a_false_dead_verdict_makes_it_unknown() {
         assert_eq!((check.validity, check.required), (expected, expected == Validity::Unknown));
     }
 }
+
+#[test]
+fn a_custom_step_suspends_the_bound_for_its_nodes_until_it_ends() {
+    let is_late = |effects: &str, read_s: f64| {
+        let value = format!(r#"{{:name "x" :nodes ["n2"] :effects [{effects}]}} :step 0"#);
+        let step = [2.0, 10.0].map(|at_s| line(":nemesis", "info", "custom", &value, at_s)).concat();
+        !violations(&(publish(7, 1.0) + &step + &view("n2", 6, read_s))).is_empty()
+    };
+    for effect in [":restarts-node", ":interrupts-node"] {
+        assert_eq!([11.0, 21.0].map(|read_s| is_late(effect, read_s)), [false, true], "{effect}");
+    }
+    assert!(is_late("", 11.0));
+}
