@@ -25,6 +25,15 @@ pub fn parse<P: Parser>(line: impl IntoIterator<Item = OsString>) -> Result<P, c
     parsed.map_err(|error| with_variables(error, &P::command(), &line))
 }
 
+/// Parses a command line without reading the environment, as a test needs it.
+///
+/// # Errors
+/// As [`Parser::try_parse_from`].
+pub fn parse_without_variables<'a, P: Parser>(line: impl IntoIterator<Item = &'a str>) -> Result<P, clap::Error> {
+    let command = P::command().mut_args(|arg| arg.env(None::<&'static str>));
+    P::from_arg_matches(&command.try_get_matches_from(line)?)
+}
+
 /// Makes each flag ignore its environment variable if the variable is empty.
 pub fn forget_empty(command: Command) -> Command {
     command

@@ -1,6 +1,7 @@
 //! `gossipctl work` on shards that were registered by hand. No process of a command may outlive its lease.
 
 use std::fs;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
@@ -96,7 +97,8 @@ fn signals_are_forwarded_and_the_shard_is_released() {
         let _ = fs::remove_file(fixture.folder.path().join("pids"));
         // The script exits with 0, as many programs do on a signal.
         let script = format!("trap 'echo {name} >> got; exit 0' {name}; echo $$ > pids; while :; do sleep 0.1; done");
-        let worker = fixture.worker("", &script).spawn().unwrap();
+        let mut command = gossip_programs::outside_nohup(fixture.worker("", &script));
+        let worker = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         fixture.pids(1);
         signal(&worker, sent);
         let ended = worker.wait_with_output().unwrap();

@@ -2,7 +2,7 @@ use super::*;
 use crate::cluster::founding::Founding;
 
 fn settings(line: &str) -> Result<Settings, String> {
-    let cli = Cli::try_parse_from(line.split_whitespace()).map_err(|e| e.to_string())?;
+    let cli = gossip_flags::parse_without_variables::<Cli>(line.split_whitespace()).map_err(|e| e.to_string())?;
     cli.node.settings().map_err(|e| e.to_string())
 }
 

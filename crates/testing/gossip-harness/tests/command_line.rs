@@ -114,7 +114,7 @@ fn a_closed_terminal_ends_a_run_in_order() {
     let store = tempfile::tempdir().expect("a folder");
     let folder = tempfile::tempdir().expect("a folder");
     let worker = stub_node(folder.path(), "exec sleep 60");
-    let mut run = gossip_programs::command("gossip-verify")
+    let mut run = gossip_programs::outside_nohup(gossip_programs::command("gossip-verify"))
         .args(["test", "--worker", &worker, "--nemesis", "none"])
         .env("GOSSIP_STORE", store.path())
         .stderr(std::process::Stdio::piped())

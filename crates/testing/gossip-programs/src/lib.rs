@@ -7,5 +7,5 @@ mod wait;
 
 pub use node::Node;
 pub use ports::{Port, free_address, free_addresses};
-pub use programs::{command, example, isolated, path};
+pub use programs::{command, example, isolated, outside_nohup, path};
 pub use wait::{TEST_TIMEOUT, until};

@@ -45,6 +45,21 @@ pub fn command(name: &str) -> Command {
     isolated(path(name))
 }
 
+/// The same command, but with the default action for SIGHUP even if the tests run under `nohup`. Set its standard streams
+/// afterwards.
+pub fn outside_nohup(command: Command) -> Command {
+    if !gossip_common::signals::is_ignored(nix::libc::SIGHUP) {
+        return command;
+    }
+    let mut wrapper = isolated("env");
+    wrapper.arg("--default-signal=HUP").arg(command.get_program()).args(command.get_args());
+    wrapper.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    if let Some(folder) = command.get_current_dir() {
+        wrapper.current_dir(folder);
+    }
+    wrapper
+}
+
 fn build(kind: &str, name: &str) -> PathBuf {
     let mut cargo = cargo_build();
     let output = cargo.args([kind, name]).output().expect("cargo starts");

@@ -200,7 +200,10 @@ mod tests {
     }
 
     fn spec(line: &str) -> Result<Spec, String> {
-        Line::try_parse_from(std::iter::once("test").chain(line.split_whitespace())).unwrap().run.spec()
+        gossip_flags::parse_without_variables::<Line>(std::iter::once("test").chain(line.split_whitespace()))
+            .unwrap()
+            .run
+            .spec()
     }
 
     #[test]
@@ -329,7 +332,9 @@ mod tests {
     fn a_schedule_is_read_only_once() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "[]").unwrap();
-        let run = Line::parse_from(["test", "--schedule", file.path().to_str().unwrap()]).run;
+        let run = gossip_flags::parse_without_variables::<Line>(["test", "--schedule", file.path().to_str().unwrap()])
+            .unwrap()
+            .run;
         let first = run.spec().unwrap();
         drop(file);
         assert_eq!(run.spec().unwrap().replay, first.replay);
