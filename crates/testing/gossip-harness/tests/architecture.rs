@@ -12,7 +12,7 @@ fn root() -> PathBuf {
 /// The lines of `cargo tree`, each as a crate's name with its version, and its features.
 fn tree(options: &str) -> BTreeSet<(String, String)> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--locked", "--color=never", "--no-dedupe", "--prefix=none", "--format={p}|{f}"])
+        .args(["tree", "--locked", "--color=never", "--prefix=none", "--format={p}|{f}"])
         .args(options.split_whitespace())
         .current_dir(root())
         .output()
@@ -20,7 +20,7 @@ fn tree(options: &str) -> BTreeSet<(String, String)> {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("text");
     let lines = text.lines().filter_map(|line| line.split_once('|'));
-    lines.map(|(package, features)| (package.to_owned(), features.to_owned())).collect()
+    lines.map(|(package, features)| (package.to_owned(), features.trim_end_matches(" (*)").to_owned())).collect()
 }
 
 /// The crates that a package needs to build, directly or through others. Options of `cargo tree` may follow its name.
@@ -108,14 +108,13 @@ fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     }
 }
 
-/// A crate's top-level modules, each with the modules that it imports as `crate::other` or by `super`.
-fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
-    let root = crate_folder.join("src");
+/// The modules directly below a folder, each with those that it imports by `path` or by `super`.
+fn modules(root: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut files = Vec::new();
-    sources(&root, &[".rs"], &mut files);
+    sources(root, &[".rs"], &mut files);
     let mut modules: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for file in files {
-        let parts: Vec<&str> = file.strip_prefix(&root).expect("below src").iter().filter_map(|p| p.to_str()).collect();
+        let parts: Vec<&str> = file.strip_prefix(root).expect("below src").iter().filter_map(|p| p.to_str()).collect();
         let name = parts[0].trim_end_matches(".rs");
         if matches!(name, "lib" | "main" | "bin")
             || parts.iter().any(|part| part.trim_end_matches(".rs").rsplit('_').next() == Some("tests"))
@@ -126,7 +125,7 @@ fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
         let text = fs::read_to_string(&file).expect("source is text");
         let code: String = text.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
         let names = modules.entry(name.to_owned()).or_default();
-        for prefix in ["crate::".to_owned(), "super::".repeat(depth)] {
+        for prefix in [path.to_owned(), "super::".repeat(depth)] {
             names.extend(code.split(prefix.as_str()).skip(1).flat_map(first_names));
         }
     }
@@ -174,8 +173,20 @@ fn no_import_cycle_ties_modules_together() {
     let crates = ["", "testing"].map(|folder| root().join("crates").join(folder));
     let folders = crates.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder of crates"));
     for folder in folders.map(|e| e.expect("an entry").path()).filter(|folder| folder.join("src").is_dir()) {
-        assert_eq!(cycles(&modules(&folder)), BTreeSet::new(), "import cycles in {}", folder.display());
+        let source = folder.join("src");
+        let top_level = modules(&source, "crate::");
+        assert_eq!(cycles(&top_level), BTreeSet::new(), "import cycles in {}", folder.display());
+        for group in top_level.keys().filter(|name| only_groups_modules(&source.join(format!("{name}.rs")))) {
+            let members = modules(&source.join(group), &format!("crate::{group}::"));
+            assert_eq!(cycles(&members), BTreeSet::new(), "import cycles in {group} of {}", folder.display());
+        }
     }
+}
+
+/// Whether a file has nothing but declarations of public modules.
+fn only_groups_modules(file: &Path) -> bool {
+    let is_declaration = |line: &str| ["//", "pub mod ", "pub(crate) mod "].iter().any(|start| line.starts_with(start));
+    fs::read_to_string(file).is_ok_and(|text| text.lines().all(|line| line.is_empty() || is_declaration(line)))
 }
 
 #[test]
