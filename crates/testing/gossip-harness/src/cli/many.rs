@@ -356,7 +356,7 @@ async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) 
     };
     let with_seed = |seed| Spec { seed, ..spec.clone() };
     let mut stream = Stream::new(1, row.name);
-    let candidates = std::iter::repeat_with(|| stream.below(1 << 31));
+    let candidates = row.failing_seed.into_iter().chain(std::iter::repeat_with(|| stream.below(1 << 31)));
     let seeds: Vec<u64> =
         row.useful_seeds(candidates, |seed| with_seed(seed).schedule()).take(args.tries as usize).collect();
     if seeds.is_empty() {

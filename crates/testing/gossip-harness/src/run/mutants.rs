@@ -28,6 +28,8 @@ pub struct Planted {
     pub property: Option<&'static str>,
     /// Whether `make test-all` checks that this bug is caught.
     pub always: bool,
+    /// The seed that last caught the bug locally, if it was not the first of the search. It is tried first.
+    pub failing_seed: Option<u64>,
     /// The minimum time limit. A shorter run does not reach the fault that exposes the bug.
     pub min_time_limit: u64,
     /// The `--nemesis-interval` in seconds, if the bug needs faults that outlast a bound.
@@ -82,6 +84,7 @@ const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'s
         violates,
         property: None,
         always: false,
+        failing_seed: None,
         min_time_limit: 0,
         interval: None,
         needs: None,
@@ -184,7 +187,7 @@ pub const ALL: &[Planted] = &[
     row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
     Planted { nemesis: Nemesis::PowerLoss, ..of_scanner("scan-page-no-sync") },
     of_scanner("scan-checkpoint-before-store"),
-    always(of_scanner("scan-report-reads-orphans")),
+    always(Planted { failing_seed: Some(842_242_047), ..of_scanner("scan-report-reads-orphans") }),
     of_scanner("scan-resumes-one-key-late"),
     of_scanner("scan-walks-by-names"),
     of_scanner("scan-keeps-refused-page"),
@@ -192,7 +195,7 @@ pub const ALL: &[Planted] = &[
         needs: Some(restarts_between_retries),
         ..with_long_faults(row("backoff-uncapped", Kind::CrashRecovery, Nemesis::KillRandomNode, &["A2", "A1"]))
     },
-    always(of_waits("cancel-blocks-queue", 15)),
+    always(Planted { failing_seed: Some(697_609_101), ..of_waits("cancel-blocks-queue", 15) }),
     of_waits("release-wakes-no-waiter", 15),
     of_waits("watch-interval-grows", 30),
     // A follower must hear the leader, and be unable to respond.
