@@ -61,8 +61,9 @@
 
 ;; The load ends with the first grant after `end`, which shows that the service
 ;; survived the last fault. It waits for `grace` nanoseconds at most. Each of the
-;; nemesis's remaining events postpones `end`, but never beyond `deadline`.
-(defrecord Load [gen end remaining-events grace deadline granted?]
+;; nemesis's remaining events postpones `end`, but never beyond `deadline`. A
+;; grant counts only for `callers`, which sent a request after the last event.
+(defrecord Load [gen end remaining-events grace deadline callers granted?]
   gen/Generator
   (op [this test ctx]
     (let [over? (fn [time]
@@ -80,7 +81,10 @@
         (= :nemesis process)
         (assoc this :remaining-events (dec remaining-events), :end (max end time))
 
-        (and (zero? remaining-events)
+        (and (zero? remaining-events) (= :invoke type))
+        (assoc this :callers (conj callers process))
+
+        (and (contains? callers process)
              (< end time)
              (= :ok type)
              (#{:acquire :claim} f))
@@ -103,6 +107,7 @@
                                                     clients)
                      :end              end
                      :remaining-events (* 2 (count steps))
+                     :callers          #{}
                      :grace            (ms->ns (* 5 lease-ms))
                      :deadline         (+ end (ms->ns (* 1000 max-extension-s)))})
                   test
