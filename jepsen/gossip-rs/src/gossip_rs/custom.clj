@@ -13,7 +13,7 @@
   The planner knows them all as `custom`, and chooses only the times of the steps."
   (:require
    [clojure.string :as str]
-   [gossip-rs.error :refer [usage-error!]]
+   [gossip-rs.error :refer [usage-error! usage-error?]]
    [gossip-rs.extension :as extension]))
 
 (def ^:private parent "gossip-rs.nemesis.custom")
@@ -26,10 +26,20 @@
   [name]
   (extension/description parent name))
 
+(defn- call
+  "Calls a function of a nemesis before the run. Its exceptions are usage errors."
+  [name label f argument]
+  (try
+    (f argument)
+    (catch Exception e
+      (if (usage-error? e)
+        (throw e)
+        (usage-error! "--nemesis " name ": " label " failed: " e)))))
+
 (defn package
   [opts name]
   (let [package (extension/load-function parent name "package" "--nemesis")]
-    (package opts)))
+    (call name "(package opts)" package opts)))
 
 (defn- split-list
   [nemesis]
@@ -51,21 +61,33 @@
   [steps]
   (distinct (map (comp :name :value) (filter step? steps))))
 
+(defn- step-nodes
+  [nodes name package round]
+  (let [choose  (:nodes package #(vector (nth nodes (mod % (count nodes)))))
+        targets (call name "(:nodes round)" (comp vec choose) round)
+        known?  (set (mapcat (fn [node] [node [:leader node] [:follower node]]) nodes))]
+    (when-not (and (seq targets) (every? known? targets))
+      (usage-error! "--nemesis " name ": :nodes must return some of " (pr-str nodes)
+                    ", not " (pr-str targets)))
+    targets))
+
 (defn- assign
   "Gives a planned step to one of the nemeses, which take turns."
   [{:keys [nodes], :as opts} chosen {:keys [round]}]
   (let [name    (nth chosen (mod round (count chosen)))
         round   (quot round (count chosen))
-        package (package opts name)
-        targets (:nodes package #(vector (nth nodes (mod % (count nodes)))))]
+        package (package opts name)]
     {:name    name
      :round   round
-     :nodes   (vec (targets round))
+     :nodes   (step-nodes nodes name package round)
      :effects (vec (sort (:effects package)))}))
 
 (defn- require-valid!
   [{:keys [overlap nemesis], :as opts} declarable name]
-  (let [{:keys [invoke effects]} (package opts name)]
+  (let [{:keys [invoke effects], :as package} (package opts name)]
+    (when-let [unknown (first (remove #{:invoke :effects :nodes}
+                                      (when (map? package) (keys package))))]
+      (usage-error! "--nemesis " name ": its package has the unknown key " unknown))
     (when-not (and (ifn? invoke) (set? effects) (every? declarable effects))
       (usage-error! "--nemesis " name ": its package needs :invoke, and as :effects"
                     " a subset of " declarable))

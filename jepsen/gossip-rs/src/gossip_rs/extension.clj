@@ -37,7 +37,8 @@
   [parent name function flag]
   (try
     (or (requiring-resolve (symbol (str parent "." name) function))
-        (error/usage-error! "it has no function `" function "`"))
+        (error/usage-error! "it has no function `" function "` in the namespace "
+                            parent "." name))
     (catch Exception e
       (error/usage-error! flag " " name ": "
                           (->> (error/causes e)

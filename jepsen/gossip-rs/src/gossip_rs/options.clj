@@ -248,6 +248,9 @@
                                       (for [name (custom/names)]
                                         [name (custom/description name)])))
             "A run flushes the nodes' iptables rules, and removes their /opt/gossip."])
-         [(str "Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN, 254 bad arguments, 255 crash."
-               " Of several runs, the worst counts.")])
+         [(if (= "shrink" command)
+            (str "Exit codes: 1 a failing run was found, 0 the run passed three times,"
+                 " 2 neither, 254 bad arguments, 255 crash.")
+            (str "Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN, 254 bad arguments, 255 crash."
+                 " Of several runs, the worst counts."))])
        (str/join "\n\n")))

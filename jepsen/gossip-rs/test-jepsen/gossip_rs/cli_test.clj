@@ -90,6 +90,17 @@
   (is (re-find #"not overlap" (prepare "test --nemesis combined,rolling-restart")))
   (is (re-find #"name one of admin" (prepare "test --nemesis custom"))))
 
+(deftest a-mistake-in-a-custom-nemesis-is-refused-before-the-run
+  (are [extra message] (with-redefs [custom/package (constantly
+                                                      (merge {:effects #{}, :invoke vector}
+                                                             extra))]
+                         (re-find message (prepare "test --nodes 3 --nemesis admin")))
+    {:nodes (constantly ["n5"])}         #"must return some of"
+    {:nodes (constantly [])}             #"must return some of"
+    {:nodes (constantly [:leader "n1"])} #"must return some of"
+    {:nodes (fn [] ["n1"])}              #"ArityException"
+    {:node (constantly ["n1"])}          #"unknown key :node"))
+
 (deftest a-batch-continues-after-a-bad-line
   (let [code   (atom nil)
         output (with-in-str "test --time-limit 0\nanalyze --help\n"

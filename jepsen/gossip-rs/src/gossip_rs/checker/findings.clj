@@ -81,18 +81,25 @@
      :executed    (count completions)
      :ineffective (count (filter #(or (:error %) (:exception %)) completions))}))
 
+(defn- failure-message
+  "Jepsen records an Error, such as a failed assertion, as a string."
+  [{:keys [value error]}]
+  (str "a step of " (:name value) " failed: " (if (vector? error) (second error) error)))
+
 (defn custom-doubts
   "Why the custom steps keep a run from passing. Each nemesis needs a step that
   succeeded. A failed step with effects excuses its nodes for the rest of the run."
   [schedule history]
-  (let [steps   (filter custom/step? (completed-steps schedule history))
-        failed? (some-fn :error :exception)]
-    (concat (for [name  (custom/names-in schedule)
-                  :when (not-any? #{name} (custom/names-in (remove failed? steps)))]
+  (let [steps      (filter custom/step? (completed-steps schedule history))
+        failed?    (some-fn :error :exception)
+        effective? (set (custom/names-in (remove failed? steps)))]
+    (concat (for [name (remove effective? (custom/names-in schedule))]
               (str "no step of " name " took effect"))
-            (for [{:keys [value error]} (filter failed? steps)
-                  :when                 (seq (:effects value))]
-              (str "a step of " (:name value) " failed: " (second error))))))
+            (->> (filter failed? steps)
+                 (filter (fn [{:keys [value]}]
+                           (or (seq (:effects value)) (not (effective? (:name value))))))
+                 (map failure-message)
+                 distinct))))
 
 (defn executed-schedule
   "The schedule with the nodes that were really hit in place of the leader."
