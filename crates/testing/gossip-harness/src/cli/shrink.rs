@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use clap::Args;
 use gossip_check::history::Value;
+use gossip_check::invariants::Invariant::{A1, A2, A3, A4, G2};
 use gossip_check::judge::Validity;
 use gossip_check::report::{stderr, stdout};
 use tokio::sync::watch;
@@ -48,7 +49,7 @@ impl Failure {
         if violated.is_empty() {
             failed_checkers.iter().any(|name| other.failed_checkers.contains(name))
         } else {
-            violated.iter().any(|id| other.violated.contains(id))
+            most_severe(violated).iter().any(|id| other.violated.contains(id))
         }
     }
 
@@ -168,4 +169,22 @@ fn run_externally(spec: &Spec) -> Result<Option<RunResult>> {
     stdout::line(format_args!("run {options}"));
     let response = std::io::stdin().lines().next().context("the caller has ended")??;
     serde_json::from_str(&response).context("reading the result of a run")
+}
+
+/// Omits the time bounds if another guarantee was violated, so that a safety violation never shrinks to a delay.
+fn most_severe(violated: &[String]) -> Vec<&String> {
+    let is_time_bound = |id: &&String| [A1, A2, A3, A4, G2].iter().any(|bound| bound.id() == *id);
+    let (time_bounds, others): (Vec<_>, Vec<_>) = violated.iter().partition(is_time_bound);
+    if others.is_empty() { time_bounds } else { others }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_bound_is_kept_only_if_nothing_else_was_violated() {
+        assert_eq!(most_severe(&["A3", "L", "S1"].map(String::from)), ["L", "S1"]);
+        assert_eq!(most_severe(&["A3", "G2"].map(String::from)), ["A3", "G2"]);
+    }
 }
