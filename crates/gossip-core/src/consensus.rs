@@ -1,7 +1,7 @@
 //! A Raft group around any [`StateMachine`], sans-IO.
 //!
 //! `raft` 0.7 implements the protocol. This module adds time, randomness, storage, lease timestamps, request queues and
-//! limits. See `docs/architecture.md`.
+//! limits. See `docs/internals/architecture.md`.
 
 pub mod api;
 mod batch;

@@ -78,7 +78,7 @@ const NO: Option<bool> = Some(false);
 /// All reasons, in the order of their protobuf numbers.
 ///
 /// Add new rows at the end. Then run `UPDATE_ERRORS=1 cargo test -p gossip-proto` to regenerate `errors.proto`, the client's
-/// `Reason` and the table in `docs/reference.md`.
+/// `Reason` and the table in `docs/reference/errors.md`.
 pub const REASONS: &[Reason] = &[
     row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "fix the field that `field` names"),
     row(

@@ -8,7 +8,7 @@ use gossip_proto::errors::{Again, DOMAIN, REASONS, Reason};
 use gossip_proto::v1::ErrorReason;
 use tonic::Code;
 
-const MANUAL: &str = "../../docs/reference.md";
+const MANUAL: &str = "../../docs/reference/errors.md";
 
 fn path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)

@@ -234,7 +234,7 @@ async fn a_watch_resumes_at_another_node_without_duplicates() {
 
 #[test]
 fn the_docs_list_the_reasons_of_the_client() {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/errors.md");
     let docs = std::fs::read_to_string(docs).unwrap();
     let (_, section) = docs.split_once("## The client's own reasons").unwrap();
     let rows: Vec<&str> =

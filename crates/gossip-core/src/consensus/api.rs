@@ -350,7 +350,7 @@ impl Refusal {
         }
     }
 
-    /// The stable, machine-readable reason, as listed in the error table of `docs/reference.md`.
+    /// The stable, machine-readable reason, as listed in the error table of `docs/reference/errors.md`.
     pub fn reason(&self) -> &'static str {
         match self {
             Refusal::NotLeader { .. } => "NOT_LEADER",

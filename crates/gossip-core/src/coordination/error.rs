@@ -181,7 +181,7 @@ impl From<Invalid> for Rejection {
 }
 
 impl Rejection {
-    /// The stable, machine-readable reason. `docs/reference.md` lists them all.
+    /// The stable, machine-readable reason. `docs/reference/errors.md` lists them all.
     pub fn reason(&self) -> &'static str {
         match self {
             Rejection::InvalidArgument(_) => "INVALID_ARGUMENT",

@@ -1,5 +1,5 @@
 //! Regression bounds for the gossip figures of `make bench`: up to 100 nodes, and round counts for 1000. Runs are
-//! deterministic, so each bound is at most 1.5 times the measured value in `docs/architecture.md`.
+//! deterministic, so each bound is at most 1.5 times the measured value in `docs/reference/performance.md`.
 
 use std::time::Duration;
 

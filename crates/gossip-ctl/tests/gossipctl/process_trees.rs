@@ -1,4 +1,4 @@
-//! The table in `docs/job-commands.md`: every mode against every kind of command.
+//! The table in `docs/use/job-commands.md`: every mode against every kind of command.
 
 mod case;
 

@@ -109,7 +109,7 @@ mod tests {
         }
     }
 
-    /// A few random values resemble words by chance. docs/scanning.md states these limits.
+    /// A few random values resemble words by chance. docs/use/scanning.md states these limits.
     #[test]
     #[ignore = "slow"]
     fn short_values_of_every_alphabet_are_reported() {

@@ -1,4 +1,4 @@
-//! Checks every RPC in every role against the table in `docs/security.md`.
+//! Checks every RPC in every role against the table in `docs/operate/security.md`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -74,7 +74,7 @@ fn calls() -> Vec<(String, String)> {
 
 /// The documented permissions of each method, for nodes, readers, workers and operators.
 fn table() -> BTreeMap<String, Vec<String>> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/security.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/security.md");
     let page = std::fs::read_to_string(page).unwrap();
     let rows = page.lines().skip_while(|line| !line.starts_with("| call |")).skip(2);
     let mut table = BTreeMap::new();
@@ -173,7 +173,7 @@ async fn differences(flags: &[&str]) -> Vec<String> {
         let channel = channel(&cluster, &certs, role).await;
         for (method, path) in calls() {
             let Some(row) = table.get(&method) else {
-                found.push(format!("docs/security.md does not name {method}"));
+                found.push(format!("docs/operate/security.md does not name {method}"));
                 continue;
             };
             let refused = refusal(&channel, &path).await;

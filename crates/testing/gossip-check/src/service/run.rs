@@ -151,7 +151,7 @@ impl Run {
         self.shards.insert(name, shard);
     }
 
-    /// Runs the checks in the order documented in `docs/reference.md`.
+    /// Runs the checks in the order documented in `docs/reference/errors.md`.
     pub(super) fn expected(&self, entry: &Entry<'_>, request: &Request) -> Expected {
         let named = request.mutation.shard().map(|name| self.shards.get(name));
         if let Some(None) = named {

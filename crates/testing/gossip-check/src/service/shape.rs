@@ -1,4 +1,4 @@
-//! Stateless request validation. The limits are documented in `docs/reference.md`.
+//! Stateless request validation. The limits are documented in `docs/reference/limits.md`.
 
 use super::request::{Cursor, Item, Mutation, Refusal, Request, Root, Write};
 

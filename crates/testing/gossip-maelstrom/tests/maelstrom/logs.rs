@@ -304,7 +304,7 @@ fn cost(nodes: usize) -> (usize, f64) {
     (operations, net.messages as f64 / operations as f64)
 }
 
-/// `docs/testing.md` explains the bound for five nodes.
+/// `docs/verify/maelstrom.md` explains the bound for five nodes.
 #[test]
 #[ignore = "slow"]
 fn logs_cost_less_than_one_message_per_operation_on_two_nodes() {

@@ -1,5 +1,5 @@
 (ns gossip-rs.checker.guarantees
-  "Checks S1 to S4 a second time. It was written from docs/guarantees.md alone, so
+  "Checks S1 to S4 a second time. It was written from docs/verify/guarantees.md alone, so
   that it shares no mistakes with the replay in `gossip-verify`.
 
   Each guarantee has a namespace whose `check` returns one element for each check

@@ -1,4 +1,4 @@
-//! The callers of the contract load, and what `docs/security.md` lets each of them do.
+//! The callers of the contract load, and what `docs/operate/security.md` lets each of them do.
 
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use siphasher::sip128::SipHasher13;
 
 use crate::rng::Stream;
 
-/// The limits in `docs/reference.md`.
+/// The limits in `docs/reference/limits.md`.
 pub(super) const NAME: usize = 128;
 pub(super) const WORKER: usize = 253;
 pub(super) const PER_REQUEST: u64 = 10_000;
