@@ -1,4 +1,4 @@
-//! Situations in which raft-rs or etcd's Raft library have had bugs. `docs/internals/architecture.md` lists them.
+//! Situations in which raft-rs or etcd's Raft library have had bugs. `README.md` in this folder lists them.
 
 use std::time::Duration;
 
