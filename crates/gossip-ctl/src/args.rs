@@ -35,7 +35,7 @@ A range START..END excludes END; both are optional. Times are written as 500ms, 
 
 Exit codes:
   0    done
-  1    refused: nothing was changed (docs/reference/errors.md explains the reasons)
+  1    refused: nothing was changed (see docs/reference/errors.md)
   2    unknown: it may have taken effect; repeat it with the printed --op-id
   3    no response from any node; for `status` and `members`, from at least one
   4    `check` found the machines too slow

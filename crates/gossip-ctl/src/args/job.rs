@@ -46,6 +46,7 @@ item moves to another worker, the command gets SIGTERM.
 
 In every kind of run, the command and its children get SIGTERM, and SIGKILL before another worker can get the shard. \
 That cannot stop another user's process, as under sudo, or work that a service runs, as with docker or ssh. \
+It also fails on a paused machine, so let your storage check the fence. \
 gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number. \
 Outside a pool, SIGUSR1 lets the running commands finish, and starts no more.";
 
