@@ -1,5 +1,6 @@
 //! The lease cycle on gossip-rs, through `gossip-client`.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -30,6 +31,10 @@ pub(crate) struct Gossip<const TLS: bool> {
 pub(crate) struct Setup {
     /// The server binary, if not the one next to this program.
     pub(crate) program: Option<PathBuf>,
+    /// A command that runs the server binary, if any.
+    pub(crate) wrapper: Vec<OsString>,
+    /// Additional flags of each node.
+    pub(crate) flags: Vec<OsString>,
     pub(crate) nodes: usize,
     /// Whether the nodes collect and serve metrics.
     pub(crate) metrics: bool,
@@ -39,7 +44,7 @@ pub(crate) struct Setup {
 
 impl Default for Setup {
     fn default() -> Self {
-        Setup { program: None, nodes: NODES, metrics: false, folder: None }
+        Setup { program: None, wrapper: Vec::new(), flags: Vec::new(), nodes: NODES, metrics: false, folder: None }
     }
 }
 
@@ -70,8 +75,10 @@ impl<const TLS: bool> Gossip<TLS> {
         let metrics_addresses = addresses.split_off(setup.nodes);
         let peers = peer_addresses(network, &addresses).await?;
         let peers: Vec<String> = (1..).zip(peers).map(|(n, address)| format!("n{n}={address}")).collect();
+        let words = [&setup.wrapper[..], &[program.into()], &setup.flags].concat();
         let start = |(n, address): (usize, &String)| {
-            let mut command = Command::new(&program);
+            let mut command = Command::new(&words[0]);
+            command.args(&words[1..]);
             command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
             command.arg(folder.join(format!("n{n}")));
             // No quota may limit a benchmark. Earlier releases would reject the flag for the memory, but ignore its variable.

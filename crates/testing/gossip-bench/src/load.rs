@@ -64,15 +64,17 @@ pub(crate) async fn run<C: Cycle>(workers: Vec<C>, warm_up: Duration, measured: 
     Ok(Figures { operations: latency.len(), elapsed: measured, latency })
 }
 
+/// The steps of a worker's cycle with this number.
+pub(crate) fn steps(cycle: u64) -> impl Iterator<Item = Step> {
+    let checkpoints = (cycle * CHECKPOINTS..(cycle + 1) * CHECKPOINTS).map(Step::Checkpoint);
+    [Step::Acquire].into_iter().chain(checkpoints).chain([Step::Release])
+}
+
 async fn cycles<C: Cycle>(mut worker: C, start: Instant, end: Instant) -> Result<Histogram<u64>> {
     let mut latency = Histogram::new_with_bounds(1, 60_000_000, 3)?;
-    let mut written = 0;
+    let mut cycle = 0;
     while Instant::now() < end {
-        let mut steps = vec![Step::Acquire];
-        steps.extend((0..CHECKPOINTS).map(|n| Step::Checkpoint(written + n)));
-        steps.push(Step::Release);
-        written += CHECKPOINTS;
-        for step in steps {
+        for step in steps(cycle) {
             let sent = Instant::now();
             worker.step(step).await?;
             let done = Instant::now();
@@ -80,6 +82,7 @@ async fn cycles<C: Cycle>(mut worker: C, start: Instant, end: Instant) -> Result
                 latency.record((done - sent).as_micros() as u64)?;
             }
         }
+        cycle += 1;
     }
     Ok(latency)
 }

@@ -3,6 +3,7 @@
 //! The history checker is compared with Porcupine and clojure-reader, the scanner with gitleaks, and the service with ZooKeeper, etcd and
 //! PostgreSQL. Absolute figures vary between runs, so compare the ratios.
 
+mod cost;
 mod echo;
 mod etcd;
 mod failover;
@@ -41,6 +42,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 use clap::builder::RangedU64ValueParser;
+use futures::TryFutureExt;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::throughput::{Connections, Plan, System};
@@ -68,12 +70,21 @@ struct Options {
     /// Systems to compare with, in the throughput, fail-over and outage benchmarks
     #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_value = "tls,unary,echo,zookeeper,etcd,postgres")]
     systems: Vec<System>,
-    /// The gossip-worker binary of the last release, to compare throughput, outages and restart time with
+    /// The gossip-worker binary of the last release, to compare throughput, cost, outages and restart time with
     #[arg(long, value_name = "FILE")]
     last_release: Option<PathBuf>,
     /// Another gossip-worker binary to compare throughput with; repeatable
     #[arg(long, value_name = "FILE")]
     server: Vec<PathBuf>,
+    /// Write the counts of the cost benchmark to this file, as JSON
+    #[arg(long, value_name = "FILE")]
+    cost_json: Option<PathBuf>,
+    /// Keep the cost benchmark's profiles in this folder, for callgrind_annotate; those of the load end in .2
+    #[arg(long, value_name = "FOLDER")]
+    cost_profiles: Option<PathBuf>,
+    /// Measure only the outages whose description contains one of these texts
+    #[arg(long, value_name = "TEXT", value_delimiter = ',')]
+    faults: Vec<String>,
     /// Keep the restart benchmark's data in this folder, and reuse it if it exists
     #[arg(long, value_name = "FOLDER")]
     restart_data: Option<PathBuf>,
@@ -130,6 +141,8 @@ enum Benchmark {
     Service,
     /// Lease cycles on three real nodes, against ZooKeeper, etcd and PostgreSQL
     Throughput,
+    /// Instructions and system calls of one commit; exits with 1 if they are 5 % above --last-release, and with 2 if it cannot count
+    Cost,
     /// The time without a leader, against etcd
     Failover,
     /// The longest outage under each kind of fault, against etcd
@@ -172,7 +185,7 @@ fn measure_all(options: &Options) -> Result<ExitCode> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(address) = options.serve_echo {
-        return runtime.block_on(until_signal(echo::serve(address)));
+        return runtime.block_on(until_signal(echo::serve(address).map_ok(|()| ExitCode::SUCCESS)));
     }
     let wanted = |benchmark| options.only.contains(&benchmark);
     if wanted(Benchmark::Judge) {
@@ -194,18 +207,18 @@ fn measure_all(options: &Options) -> Result<ExitCode> {
 }
 
 /// Cancels the benchmark on a signal, which stops its servers and removes their data. The exit code is then that of a shell.
-async fn until_signal(benchmark: impl Future<Output = Result<()>>) -> Result<ExitCode> {
+async fn until_signal(benchmark: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {
         biased;
         _ = interrupt.recv() => Ok(ExitCode::from(130)),
         _ = terminate.recv() => Ok(ExitCode::from(143)),
-        result = benchmark => result.map(|()| ExitCode::SUCCESS),
+        result = benchmark => result,
     }
 }
 
 /// The benchmarks that start servers.
-async fn measure_services(options: &Options) -> Result<()> {
+async fn measure_services(options: &Options) -> Result<ExitCode> {
     let wanted = |benchmark| options.only.contains(&benchmark);
     let time = Duration::from_secs_f64(options.seconds);
     let mut systems = options.systems.clone();
@@ -225,7 +238,13 @@ async fn measure_services(options: &Options) -> Result<()> {
         failover::print(options.failovers, systems.contains(&System::Etcd)).await?;
     }
     if wanted(Benchmark::Outages) {
-        outages::print(options.rounds, options.last_release.as_deref(), systems.contains(&System::Etcd)).await?;
+        outages::print(
+            &options.faults,
+            options.rounds,
+            options.last_release.as_deref(),
+            systems.contains(&System::Etcd),
+        )
+        .await?;
     }
     if wanted(Benchmark::Locks) {
         locks::print(time, options.rounds, systems.contains(&System::Etcd)).await?;
@@ -250,5 +269,20 @@ async fn measure_services(options: &Options) -> Result<()> {
     if wanted(Benchmark::Job) {
         job::print().await?;
     }
-    Ok(())
+    Ok(if wanted(Benchmark::Cost) { measure_cost(options).await } else { ExitCode::SUCCESS })
+}
+
+async fn measure_cost(options: &Options) -> ExitCode {
+    let last_release = options.last_release.as_deref();
+    match cost::print(last_release, options.cost_json.as_deref(), options.cost_profiles.as_deref()).await {
+        Ok(None) => ExitCode::SUCCESS,
+        Ok(Some(rise)) => {
+            eprintln!("gossip-bench: {rise}");
+            ExitCode::FAILURE
+        }
+        Err(error) => {
+            eprintln!("gossip-bench: {error:#}");
+            ExitCode::from(2)
+        }
+    }
 }

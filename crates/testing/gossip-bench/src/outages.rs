@@ -67,12 +67,19 @@ struct Write {
     acknowledged: Instant,
 }
 
-/// Injects each fault `rounds` times into each service.
-pub(crate) async fn print(rounds: u64, last_release: Option<&Path>, with_etcd: bool) -> Result<()> {
+/// Injects each fault `rounds` times into each service. `filters` select faults by their descriptions.
+pub(crate) async fn print(filters: &[String], rounds: u64, last_release: Option<&Path>, with_etcd: bool) -> Result<()> {
+    let labels = ROWS.map(|(label, ..)| label);
+    for filter in filters {
+        ensure!(labels.iter().any(|label| label.contains(filter)), "--faults: {filter:?} is in none of {labels:?}");
+    }
     println!(
         "Faults of {WITH_FAULT:?}, worst of {rounds}, in milliseconds: the longest outage, and the median latency at the end"
     );
     for (label, target, fault) in ROWS {
+        if !filters.is_empty() && !filters.iter().any(|filter| label.contains(filter)) {
+            continue;
+        }
         if matches!(fault, Fault::SlowSyncs) && on_path("strace").is_none() {
             println!("  {label:40} skipped: strace is not installed");
             continue;
@@ -130,7 +137,8 @@ async fn measure<S: Replicated>(
         let inject = |node: usize| inject(fault, (node, &service.servers()[node]), &network, &log(node));
         let tracers = nodes.into_iter().map(inject).collect::<Result<Vec<_>>>();
         if matches!(fault, Fault::Narrow) {
-            write_large_until::<S>(&connections[leader], end).await;
+            let name = if program.is_some() { "the last release" } else { S::NAME };
+            write_large_until::<S>(name, &connections[leader], end).await;
         }
         tracers
     };
@@ -172,7 +180,7 @@ fn inject(fault: Fault, (node, server): (usize, &Server), network: &Network, log
 }
 
 /// Prints how many of the writes failed: a service that drops them has a shorter outage, but not a better one.
-async fn write_large_until<S: Replicated>(connection: &S::Connection, end: Instant) {
+async fn write_large_until<S: Replicated>(name: &str, connection: &S::Connection, end: Instant) {
     let mut failed = 0;
     for number in 0..LARGE_WRITES {
         let outcome = timeout_at(end, S::write_large(connection, &format!("large-{number}"))).await;
@@ -180,7 +188,7 @@ async fn write_large_until<S: Replicated>(connection: &S::Connection, end: Insta
         sleep(Duration::from_secs(1)).await;
     }
     if failed > 0 {
-        println!("  in the next row, {failed} of {LARGE_WRITES} large writes to {} failed", S::NAME);
+        println!("  in the next row, {failed} of {LARGE_WRITES} large writes to {name} failed");
     }
 }
 
