@@ -21,6 +21,7 @@ mod item;
 mod leases;
 pub mod limits;
 mod machine;
+mod operations;
 mod oplog;
 mod paged;
 mod pool;

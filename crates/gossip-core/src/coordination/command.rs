@@ -24,7 +24,8 @@ pub struct Command {
 
 /// The mutations. Their `postcard` encoding is stored in logs and hashed for the op log. So new variants go last, and no field
 /// is changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Op {
     /// Creates an Open run.
     CreateRun {
@@ -33,6 +34,7 @@ pub enum Op {
         metadata: Vec<u8>,
     },
     /// Adds root shards to an Open run.
+    #[strum(serialize = "register")]
     RegisterShards {
         /// All or none are added.
         shards: Vec<ShardSpec>,
@@ -200,6 +202,7 @@ pub enum Op {
     },
     /// A tick while a node is low on disk space. No data can be added until the next [`Op::Tick`]. Requires cluster
     /// level 4.
+    #[strum(serialize = "tick")]
     LowDiskTick {
         /// The cluster's default byte quota, or 0 for none.
         default_quota: u64,
@@ -266,86 +269,4 @@ impl Command {
 pub(super) fn size(value: &impl Serialize) -> usize {
     let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
     size.expect("commands and rows are always serializable")
-}
-
-impl Op {
-    /// The target shard, if the operation has one.
-    pub fn shard(&self) -> Option<&ShardId> {
-        match self {
-            Op::Acquire { shard, .. } | Op::Unpark { shard } | Op::Skip { shard } => Some(shard),
-            _ => self.lease().map(|l| &l.shard),
-        }
-    }
-
-    /// The lease under which a write is made, if it needs one.
-    pub fn lease(&self) -> Option<&LeaseRef> {
-        match self {
-            Op::Renew { lease, .. }
-            | Op::Checkpoint { lease, .. }
-            | Op::Release { lease }
-            | Op::Complete { lease, .. }
-            | Op::Park { lease, .. }
-            | Op::ReportItem { lease, .. }
-            | Op::SplitReplace { lease, .. }
-            | Op::SplitResidual { lease, .. } => Some(lease),
-            _ => None,
-        }
-    }
-
-    /// The requesting worker, if the operation has one.
-    pub fn worker(&self) -> Option<&WorkerId> {
-        match self {
-            Op::Acquire { worker, .. } | Op::Claim { worker, .. } | Op::Lock { worker, .. } => Some(worker),
-            _ => self.lease().map(|l| &l.worker),
-        }
-    }
-
-    /// Whether the operation changes the items or members of an existing pool.
-    pub fn changes_pool(&self) -> bool {
-        matches!(self, Op::AddItems { .. } | Op::RemoveItems { .. } | Op::JoinPool { .. } | Op::LeavePool { .. })
-    }
-
-    /// The new cursor, if the operation has one.
-    pub fn cursor(&self) -> Option<&Cursor> {
-        match self {
-            Op::Checkpoint { cursor, .. } => Some(cursor),
-            Op::Complete { cursor, .. } => cursor.as_ref(),
-            _ => None,
-        }
-    }
-
-    /// The name used in logs, metrics and histories.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Op::CreateRun { .. } => "create-run",
-            Op::RegisterShards { .. } => "register",
-            Op::StartRun => "start-run",
-            Op::CompleteRun => "complete-run",
-            Op::FailRun { .. } => "fail-run",
-            Op::CancelRun { .. } => "cancel-run",
-            Op::DeleteRun => "delete-run",
-            Op::Acquire { .. } => "acquire",
-            Op::Claim { .. } => "claim",
-            Op::Renew { .. } => "renew",
-            Op::Checkpoint { .. } => "checkpoint",
-            Op::Release { .. } => "release",
-            Op::Complete { .. } => "complete",
-            Op::Park { .. } => "park",
-            Op::Unpark { .. } => "unpark",
-            Op::SplitReplace { .. } => "split-replace",
-            Op::SplitResidual { .. } => "split-residual",
-            Op::SetRunLimit { .. } => "set-run-limit",
-            Op::Skip { .. } => "skip",
-            Op::SetRunRetention { .. } => "set-run-retention",
-            Op::SetQuotas(_) => "set-quotas",
-            Op::Tick { .. } | Op::LowDiskTick { .. } => "tick",
-            Op::CreatePool { .. } => "create-pool",
-            Op::AddItems { .. } => "add-items",
-            Op::RemoveItems { .. } => "remove-items",
-            Op::JoinPool { .. } => "join-pool",
-            Op::LeavePool { .. } => "leave-pool",
-            Op::ReportItem { .. } => "report-item",
-            Op::Lock { .. } => "lock",
-        }
-    }
 }

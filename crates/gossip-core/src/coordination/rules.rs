@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::answer::{RunStatus, RunSummary, ShardStatus};
 use super::claims::Claims;
-use super::command::{Command, Cursor, Op};
+use super::command::{Command, Cursor};
 use super::error::Rejection;
 use super::ids::{Fence, OpId, RunId, Stamp};
 use super::oplog::CommandHash;
@@ -213,16 +213,9 @@ pub(super) fn starts_retention(status: RunStatus, planted: Planted) -> bool {
 
 /// An operation enters the log only once every node can decode it.
 pub(super) fn required_level(command: &Command, planted: Planted) -> Level {
-    match &command.op {
-        Op::LowDiskTick { .. } => Level::ISOLATED_TENANTS,
-        op if command.run.is_locks() || op.changes_pool() => Level::QUOTAS_AND_POOLS,
-        Op::SetRunRetention { .. }
-        | Op::SetQuotas(_)
-        | Op::Tick { .. }
-        | Op::CreatePool { .. }
-        | Op::Lock { .. }
-        | Op::ReportItem { .. } => Level::QUOTAS_AND_POOLS,
-        Op::SetRunLimit { .. } | Op::Skip { .. } if !planted.is(Mutant::CommandBeforeLevel) => Level::LIMITS_AND_SKIPS,
-        _ => Level::default(),
+    match command.op.level() {
+        level if command.run.is_locks() => level.max(Level::QUOTAS_AND_POOLS),
+        Level::LIMITS_AND_SKIPS if planted.is(Mutant::CommandBeforeLevel) => Level::default(),
+        level => level,
     }
 }

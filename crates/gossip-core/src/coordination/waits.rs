@@ -6,6 +6,7 @@ use super::answer::Answer;
 use super::command::{Command, Op};
 use super::error::Rejection;
 use super::ids::{RunId, ShardId, Stamp, TenantId};
+use super::operations::Wakes;
 use super::state::State;
 use crate::consensus::Turn;
 
@@ -87,21 +88,16 @@ impl State {
         if answer.is_err() {
             return Vec::new();
         }
-        let run_key = || WaitKey::run(command);
         let whole_run = || waiting.filter(|key| key.is_in_run_of(command)).cloned().collect();
         let has_limit = || self.run(&command.tenant, &command.run).is_ok_and(|run| run.limit.is_some());
-        match &command.op {
-            Op::FailRun { .. } | Op::CancelRun { .. } | Op::SetRunLimit { .. } => whole_run(),
+        match command.op.wakes() {
+            Wakes::Nothing => Vec::new(),
+            Wakes::Claims => vec![WaitKey::run(command)],
             // With a lease limit, the end of any lease may unblock requests for any shard of the run.
-            Op::Release { .. } | Op::SplitReplace { .. } | Op::Complete { .. } | Op::Park { .. } if has_limit() => {
-                whole_run()
-            }
-            Op::Release { lease } | Op::SplitReplace { lease, .. } => {
-                vec![WaitKey::shard(command, &lease.shard), run_key()]
-            }
-            Op::Complete { lease, .. } | Op::Park { lease, .. } => vec![WaitKey::shard(command, &lease.shard)],
-            Op::Unpark { .. } | Op::SplitResidual { .. } | Op::AddItems { .. } | Op::CompleteRun => vec![run_key()],
-            _ => Vec::new(),
+            Wakes::Acquires | Wakes::AcquiresAndClaims if has_limit() => whole_run(),
+            Wakes::Acquires => vec![WaitKey::of(command)],
+            Wakes::AcquiresAndClaims => vec![WaitKey::of(command), WaitKey::run(command)],
+            Wakes::WholeRun => whole_run(),
         }
     }
 }

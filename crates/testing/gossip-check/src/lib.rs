@@ -30,6 +30,7 @@ pub mod history;
 pub mod invariants;
 pub mod judge;
 pub mod model;
+pub mod operations;
 pub mod replay;
 pub mod report;
 pub mod search;

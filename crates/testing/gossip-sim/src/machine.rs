@@ -13,6 +13,7 @@ mod pair;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use gossip_core::coordination::Op;
 use gossip_core::mutants::Planted;
 
 use crate::invariants::{Checked, Rule, Violation};
@@ -43,12 +44,8 @@ pub struct Report {
 const LEASED: &str = "renew checkpoint release complete park split-replace split-residual";
 const ADDING: &str = "create-run register split-replace split-residual create-pool add-items lock";
 
-/// The outcomes that a sweep must reach, each with its operations.
+/// The rejections that a sweep must reach, each with its operations. Every operation must also succeed.
 const REQUIRED: &[(&str, &str)] = &[
-    ("OK", LEASED),
-    ("OK", ADDING),
-    ("OK", "start-run complete-run fail-run cancel-run delete-run acquire claim unpark skip set-run-limit"),
-    ("OK", "remove-items join-pool leave-pool report-item set-run-retention set-quotas tick"),
     ("SHARD_TERMINAL", LEASED),
     ("FENCE_MISMATCH", LEASED),
     ("LEASE_EXPIRED", LEASED),
@@ -68,8 +65,9 @@ const REQUIRED: &[(&str, &str)] = &[
 impl Report {
     /// The required outcomes that never occurred. Agreement with the model is only tested on those that occur.
     pub fn missing(&self) -> Vec<String> {
-        let required = REQUIRED.iter().flat_map(|(outcome, ops)| ops.split(' ').map(move |op| (op, *outcome)));
-        let missing = required.filter(|pair| !self.outcomes.contains_key(pair));
+        let successes = Op::NAMES.iter().map(|op| (*op, "OK"));
+        let rejections = REQUIRED.iter().flat_map(|(outcome, ops)| ops.split(' ').map(move |op| (op, *outcome)));
+        let missing = successes.chain(rejections).filter(|pair| !self.outcomes.contains_key(pair));
         missing.map(|(op, outcome)| format!("{op} {outcome}")).collect()
     }
 }

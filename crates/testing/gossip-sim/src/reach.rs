@@ -1,6 +1,6 @@
 //! Coverage: the faults that took effect in a run, the errors that were returned, and the rare events that occurred.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use crate::faults::Fault;
@@ -156,12 +156,14 @@ const FAULT_EVENTS: &[Event] = &[
 /// The invariants that `gossip-check` checks in a simulated history. Each needs at least one comparison.
 pub const JUDGED: [&str; 10] = ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "L", "G1"];
 
-/// The coverage of one run, as bit sets.
+/// The coverage of one run. Faults, reasons and events are bit sets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunCoverage {
     faults: u64,
     reasons: u64,
     events: u64,
+    /// The names of the operations that took effect.
+    pub operations: BTreeSet<&'static str>,
 }
 
 impl RunCoverage {

@@ -318,6 +318,7 @@ impl World {
             (Rare::ForgottenByBytes, large > 0),
         ];
         seen.into_iter().filter(|(_, seen)| *seen).for_each(|(rare, _)| self.reach.event(rare));
+        self.reach.operations.clone_from(ledger.model().succeeded());
         self.history.record_unanswered(ledger.effects());
     }
 

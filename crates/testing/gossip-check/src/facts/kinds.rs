@@ -2,35 +2,31 @@
 
 use crate::faults::LARGE_WRITE;
 use crate::history::{Call, Value};
+use crate::operations::Effect;
 
 pub(crate) fn is_grant(f: &str) -> bool {
-    matches!(f, "acquire" | "claim")
+    Effect::of(f) == Some(Effect::Grants)
 }
 
 pub(crate) fn is_lease_write(f: &str) -> bool {
-    matches!(f, "renew" | "checkpoint" | "complete" | "release" | "park" | "split-replace" | "split-residual")
+    matches!(Effect::of(f), Some(Effect::KeepsLease | Effect::EndsLease))
 }
 
 pub(crate) fn is_lease_end(f: &str) -> bool {
-    matches!(f, "complete" | "release" | "park" | "split-replace")
+    Effect::of(f) == Some(Effect::EndsLease)
 }
 
 pub(crate) fn is_run_end(f: &str) -> bool {
-    matches!(f, "complete-run" | "fail-run" | "cancel-run")
+    Effect::of(f) == Some(Effect::EndsRun)
 }
 
-/// Calls that may create a run. Older histories record only the shard registration.
 pub(crate) fn is_run_maker(f: &str) -> bool {
-    matches!(f, "register" | "create-run")
+    Effect::of(f) == Some(Effect::CreatesRun)
 }
 
 /// Calls that change a run or its shards.
 pub(crate) fn is_change(f: &str) -> bool {
-    is_grant(f)
-        || is_lease_write(f)
-        || is_run_end(f)
-        || is_run_maker(f)
-        || matches!(f, "unpark" | "skip" | "start-run" | "set-run-limit")
+    !matches!(Effect::of(f), None | Some(Effect::DeletesRun | Effect::Unrecorded))
 }
 
 /// Service calls that operate on runs and shards.

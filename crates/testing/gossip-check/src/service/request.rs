@@ -299,7 +299,24 @@ impl Mutation {
         match self {
             Mutation::Acquire { shard, .. } | Mutation::Unpark { shard } | Mutation::Skip { shard } => Some(shard),
             Mutation::Write(held, _) => Some(&held.shard),
-            _ => None,
+            Mutation::CreateRun { .. }
+            | Mutation::Register { .. }
+            | Mutation::StartRun
+            | Mutation::CompleteRun
+            | Mutation::FailRun { .. }
+            | Mutation::CancelRun { .. }
+            | Mutation::DeleteRun
+            | Mutation::Claim { .. }
+            | Mutation::SetRunLimit { .. }
+            | Mutation::SetRunRetention { .. }
+            | Mutation::SetQuotas(_)
+            | Mutation::Tick { .. }
+            | Mutation::CreatePool { .. }
+            | Mutation::AddItems { .. }
+            | Mutation::RemoveItems { .. }
+            | Mutation::JoinPool { .. }
+            | Mutation::LeavePool { .. }
+            | Mutation::Lock { .. } => None,
         }
     }
 }

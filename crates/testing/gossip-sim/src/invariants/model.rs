@@ -29,6 +29,7 @@ pub struct Model {
     answered: BTreeMap<OpId, (RunId, Id, usize)>,
     answers: BTreeMap<Id, usize>,
     asked_again: (u64, u64),
+    succeeded: BTreeSet<&'static str>,
 }
 
 /// Whether the op log can evict this operation's response.
@@ -47,7 +48,11 @@ fn required_level(command: &Command) -> u32 {
         Op::CreatePool { .. } | Op::AddItems { .. } | Op::RemoveItems { .. } => 3,
         Op::JoinPool { .. } | Op::LeavePool { .. } | Op::ReportItem { .. } => 3,
         Op::SetRunLimit { .. } | Op::Skip { .. } => 2,
-        _ => 0,
+        Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun | Op::DeleteRun => 0,
+        Op::CompleteRun | Op::FailRun { .. } | Op::CancelRun { .. } => 0,
+        Op::Acquire { .. } | Op::Claim { .. } | Op::Renew { .. } | Op::Checkpoint { .. } | Op::Release { .. } => 0,
+        Op::Complete { .. } | Op::Park { .. } | Op::Unpark { .. } => 0,
+        Op::SplitReplace { .. } | Op::SplitResidual { .. } => 0,
     }
 }
 
@@ -62,6 +67,7 @@ impl Model {
             answered: BTreeMap::new(),
             answers: BTreeMap::new(),
             asked_again: (0, 0),
+            succeeded: BTreeSet::new(),
         }
     }
 
@@ -79,6 +85,11 @@ impl Model {
     /// How many op ids were retried after eviction: by the count limit, and by the byte limit.
     pub fn asked_again(&self) -> (u64, u64) {
         self.asked_again
+    }
+
+    /// The names of the operations that have taken effect.
+    pub fn succeeded(&self) -> &BTreeSet<&'static str> {
+        &self.succeeded
     }
 
     /// The size of all runs.
@@ -149,6 +160,7 @@ impl Model {
             }
         }
         let Some(success) = answer.as_ref().ok().filter(|_| effect == index) else { return };
+        self.succeeded.insert(command.op.name());
         let granted = if let Answer::Granted(grant) = success { Some(&grant.shard) } else { None };
         let Some(shard) = granted.or(command.op.shard()) else { return };
         let names = [command.tenant.as_str(), command.run.as_str(), shard.as_str()].map(Id::from);

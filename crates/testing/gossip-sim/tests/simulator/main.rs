@@ -10,6 +10,7 @@ mod lost_responses;
 mod model;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod operations;
 mod pools;
 mod reasons;
 mod replay;
