@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::types::{Pong, View};
+use super::types::{Pong, ROUND_TRIPS, View};
 use crate::consensus::api::NodeId;
 use crate::time::Time;
 
@@ -46,7 +46,8 @@ impl Peers {
     pub(super) fn expire(&mut self, view: &View, timeout: Duration) {
         self.0.retain(|id, peer| {
             peer.pong.take_if(|(_, arrived)| view.now - *arrived > timeout);
-            view.voters.contains(id) && view.now - peer.heard <= timeout + peer.round_trip.unwrap_or_default()
+            let response_time = peer.round_trip.unwrap_or_default() * ROUND_TRIPS;
+            view.voters.contains(id) && view.now - peer.heard <= timeout + response_time
         });
     }
 

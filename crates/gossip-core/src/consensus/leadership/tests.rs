@@ -159,6 +159,16 @@ fn the_timeout_follows_the_round_trip_to_a_majority() {
 }
 
 #[test]
+fn a_measurement_lasts_as_long_as_the_timeout_that_it_sets() {
+    let mut node = Node::new(None);
+    node.observe(Observation::Pong { from: 2, pong: node.pong(500) });
+    node.wait(1_000);
+    assert_eq!(node.counted_ticks(), 20, "the votes may still be on their way");
+    node.wait(300);
+    assert_eq!(node.counted_ticks(), 100);
+}
+
+#[test]
 fn without_measurements_the_timeout_grows_with_each_failed_term_until_a_commit() {
     let mut node = Node::new(None);
     for (term, ticks) in [(2, 100), (3, 50), (4, 25), (400, 4)] {

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use super::peers::Peers;
-use super::types::{Settings, View, doubled};
-
-/// The election timeout is at least this many round trips to a majority.
-const ROUND_TRIPS: u32 = 2;
+use super::types::{ROUND_TRIPS, Settings, View, doubled};
 
 /// The timeout does not grow beyond this.
 const LONGEST: Duration = Duration::from_secs(5);

@@ -17,6 +17,9 @@ const NOISE: Duration = Duration::from_millis(25);
 /// A leader is slow if commits are delayed for longer than this.
 pub(super) const SLOW: Duration = Duration::from_millis(600);
 
+/// A response may take this many measured round trips, because the latency may be rising.
+pub(super) const ROUND_TRIPS: u32 = 2;
+
 /// How long a leader may take for a commit that would take another node `alternative`.
 pub(super) fn tolerated(alternative: Duration) -> Duration {
     NOISE.max(alternative.saturating_mul(SLOWDOWN))
