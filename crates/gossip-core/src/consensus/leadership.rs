@@ -75,7 +75,7 @@ impl Leadership {
         match observation {
             Observation::Tick => return self.tick(view),
             Observation::Progress if view.leads() => {
-                let to = self.commits.update(view).filter(|_| self.settings.replaces_slow_leader)?;
+                let to = self.commits.update(view, &self.peers).filter(|_| self.settings.replaces_slow_leader)?;
                 return Some(Action::HandOver { to, cause: Cause::SlowDisk });
             }
             Observation::Progress => {}

@@ -221,6 +221,20 @@ fn a_leader_with_a_hung_disk_is_replaced_although_it_reaches_only_one_follower()
     }
 }
 
+#[test]
+fn a_slow_leader_is_replaced_although_some_followers_are_cut_off_from_it() {
+    for (nodes, cut_off, sync) in [(3, 1, 100), (3, 1, 500), (5, 1, 300), (5, 2, 300)] {
+        let (mut net, slow) = cluster(nodes, sync, SECOND / 5);
+        let terms = net.leaders.len();
+        net.cut.extend((0..cut_off).map(|n| (slow, (slow + n) % nodes + 1)));
+        net.slow_disks.insert(slow, sync);
+        work(&mut net, SECOND * 7);
+        let what = format!("{cut_off} of {nodes} nodes are cut off, syncs of {sync} ms");
+        assert!(net.leader().is_some_and(|next| next != slow), "{what}");
+        assert_eq!(net.leaders.len(), terms + 1, "{what}");
+    }
+}
+
 /// An election would need the slow disk, and might never finish.
 #[test]
 fn a_slow_leader_stays_if_the_others_have_no_majority() {

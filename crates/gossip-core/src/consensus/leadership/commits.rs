@@ -2,6 +2,9 @@
 //!
 //! The followers alone can commit an entry, but raft applies it only once it is durable here too. So a slow leader
 //! delays every response, and the followers' acknowledgements show how fast the commit would be without it.
+//!
+//! A silent voter may be down, or only cut off from the leader. The leader assumes that it is fast,
+//! and leaves the decision to the followers, which can ping it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,6 +32,8 @@ pub(super) struct Commits {
     compared: Option<Compared>,
     lost: Duration,
     fast_entries: u32,
+    /// Until when the leader reports itself as slow, so that a follower can take over.
+    slow_until: Option<Time>,
     /// Each handover doubles [`MAX_LOST`], so they become rare if the leader's work is what makes a node slow.
     handovers: u32,
 }
@@ -54,7 +59,8 @@ struct Compared {
 impl Commits {
     /// Forgets the measurements of the previous term.
     pub(super) fn reset(&mut self) {
-        *self = Commits { handovers: self.handovers, ..Commits::default() };
+        let handovers = self.handovers.saturating_add(self.slow_until.is_some().into());
+        *self = Commits { handovers, ..Commits::default() };
     }
 
     pub(super) fn acknowledge(&mut self, view: &View, from: NodeId, index: u64) {
@@ -86,8 +92,21 @@ impl Commits {
         self.acknowledged.values().filter(|acknowledged| **acknowledged >= index).count()
     }
 
-    /// How long the awaited entry has been delayed so far.
+    /// Whether the other voters might have committed this entry alone.
+    fn is_durable_elsewhere(&self, view: &View, peers: &Peers, index: u64) -> bool {
+        let followers = self.followers_with(index);
+        let lacks_entry = |id: &NodeId| self.acknowledged.get(id).is_none_or(|acknowledged| *acknowledged < index);
+        followers > 0 && followers + peers.silent(view).filter(lacks_entry).count() > view.peers_needed()
+    }
+
+    /// The delay that the leader reports to its followers.
     pub(super) fn delay(&self, view: &View, peers: &Peers) -> Delay {
+        let accumulated = self.slow_until.map(|_| Delay { time: SLOW * 2, cause: Cause::SlowDisk });
+        self.awaited_delay(view, peers).max(accumulated.unwrap_or_default())
+    }
+
+    /// How long the awaited entry has been delayed so far.
+    fn awaited_delay(&self, view: &View, peers: &Peers) -> Delay {
         let Some(awaited) = &self.awaited else { return Delay::default() };
         let waited = view.now - awaited.since;
         if view.persisted < awaited.index && self.followers_with(awaited.index) > 0 {
@@ -101,7 +120,8 @@ impl Commits {
     }
 
     /// Follows the log. Returns a follower if the leader should hand over to it.
-    pub(super) fn update(&mut self, view: &View) -> Option<NodeId> {
+    pub(super) fn update(&mut self, view: &View, peers: &Peers) -> Option<NodeId> {
+        self.slow_until.take_if(|until| *until <= view.now);
         let (_, index) = view.log_end;
         let since = view.now;
         let done = view.committed.min(view.persisted);
@@ -109,7 +129,7 @@ impl Commits {
         if self.awaited.is_none() && index > done {
             self.awaited = Some(Awaited { index, since, backlogs: BTreeMap::new() });
         }
-        self.compared = self.compared.and_then(|compared| self.compare(view, compared));
+        self.compared = self.compared.and_then(|compared| self.compare(view, peers, compared));
         if self.compared.is_none() && index > view.persisted {
             self.compared = Some(Compared { index, since, here: None, elsewhere: None });
         }
@@ -119,18 +139,22 @@ impl Commits {
         self.compared = None;
         self.lost = Duration::ZERO;
         self.fast_entries = 0;
+        if peers.silent(view).next().is_some() {
+            self.slow_until = Some(view.now + MAX_LOST);
+            return None;
+        }
         self.handovers = self.handovers.saturating_add(1);
         // While a slow entry is pending, the most up-to-date follower is one of the fast ones.
         self.acknowledged.iter().max_by_key(|(id, index)| (**index, Reverse(**id))).map(|(id, _)| *id)
     }
 
     /// Adds an entry to the lost time, or returns it if its share is not known yet.
-    fn compare(&mut self, view: &View, mut entry: Compared) -> Option<Compared> {
+    fn compare(&mut self, view: &View, peers: &Peers, mut entry: Compared) -> Option<Compared> {
         let elapsed = view.now - entry.since;
         if view.persisted >= entry.index {
             entry.here.get_or_insert(elapsed);
         }
-        if self.followers_with(entry.index) > view.peers_needed() {
+        if self.is_durable_elsewhere(view, peers, entry.index) {
             entry.elsewhere.get_or_insert(elapsed);
         }
         let Some(here) = entry.here else { return Some(entry) };

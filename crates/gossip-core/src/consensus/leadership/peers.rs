@@ -55,6 +55,11 @@ impl Peers {
         self.0.contains_key(&id)
     }
 
+    /// The other voters that do not respond.
+    pub(super) fn silent(&self, view: &View) -> impl Iterator<Item = NodeId> {
+        view.voters.iter().copied().filter(|id| *id != view.id && !self.responds(*id))
+    }
+
     pub(super) fn was_heard_within(&self, id: NodeId, time: Duration, now: Time) -> bool {
         self.0.get(&id).is_some_and(|peer| now - peer.heard <= time)
     }

@@ -60,6 +60,9 @@ impl Node {
 
     /// Commits an entry that takes this long here and on both followers.
     fn commit(&mut self, here: u64, elsewhere: u64) -> Option<Action> {
+        for from in [2, 3] {
+            self.observe(Observation::HeartbeatResponse { from, echo: None });
+        }
         self.view.log_end.1 += 1;
         let index = self.view.log_end.1;
         self.observe(Observation::Progress);
