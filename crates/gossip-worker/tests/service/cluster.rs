@@ -21,9 +21,10 @@ async fn every_node_answers_reads_and_only_the_leader_writes() {
     cluster.prepare(1).await;
     let leader = cluster.leader().await;
     for node in 0..3 {
-        let read = cluster.at(node).get_run(RUN, Consistency::Linearizable).await.unwrap();
+        let client = cluster.client_with_long_attempts().pinned(&cluster.nodes[node].address);
+        let read = client.get_run(RUN, Consistency::Linearizable).await.unwrap();
         assert_eq!(read.value.roots, 1);
-        let tried = cluster.at(node).create_run(OpId::random(), &format!("by-{node}"), Vec::new()).await;
+        let tried = client.create_run(OpId::random(), &format!("by-{node}"), Vec::new()).await;
         match tried {
             Ok(_) => assert_eq!(node, leader),
             Err(error) => {
