@@ -2,6 +2,8 @@
 
 use std::num::NonZeroUsize;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::runtime::{Builder, Runtime};
 
 /// The number of tasks that run between two polls of the sockets. With tokio's default of 61, a busy leader keeps
@@ -17,4 +19,11 @@ pub(crate) fn default_threads() -> usize {
 pub(crate) fn build(threads: usize) -> std::io::Result<Runtime> {
     let mut builder = if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
     builder.worker_threads(threads).event_interval(TASKS_BETWEEN_POLLS).enable_all().build()
+}
+
+/// Polls `future` only when it was woken. `select!` polls every branch for each message, including
+/// those that just wait for the end of a stream.
+pub(crate) async fn when_woken<F: Future>(future: F) -> F::Output {
+    let mut set = FuturesUnordered::from_iter([future]);
+    set.next().await.expect("the set has one future")
 }

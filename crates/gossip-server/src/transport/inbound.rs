@@ -28,6 +28,7 @@ use crate::driver::Handle;
 use crate::log_throttle::LogThrottle;
 use crate::network::accept::ConnectionInfo;
 use crate::store::{IdentityFile, PeerRejection};
+use crate::system::runtime::when_woken;
 
 /// How often an advertised address is tried until it works, and how often the same failure is logged.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
@@ -384,7 +385,7 @@ impl PeerService for Inbound {
                 _ = members.wait_for(|members| was_removed(members, hello.from)) => 0,
             }
         };
-        let mut over = std::pin::pin!(over);
+        let mut over = std::pin::pin!(when_woken(over));
         let mut snapshot = Snapshot::default();
         loop {
             let (frame, token) = tokio::select! {

@@ -21,6 +21,7 @@ use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
 use super::{DATA_LANE, Local, Refused, connect_link, liveness, mark_data_lane, send_greeting, snapshot};
 use crate::driver::Handle;
+use crate::system::runtime::when_woken;
 
 /// Raft frames buffered for the connection. The buffer is small, because frames in it can no longer be dropped.
 const IN_FLIGHT: usize = 64;
@@ -87,10 +88,10 @@ impl Session<'_> {
         tokio::select! {
             // Only the first stream's response says that this process was displaced.
             biased;
-            end = call(channel, request) => end,
+            end = when_woken(call(channel, request)) => end,
             () = ca_removed => End::Lost("a CA was removed, so the peer must be verified again".into()),
             end = self.forward(&mut queue.control, &frames, is_old) => end,
-            () = forward_gossip(&mut queue.gossip, &packets) => End::Lost(INTERRUPTED.into()),
+            () = when_woken(forward_gossip(&mut queue.gossip, &packets)) => End::Lost(INTERRUPTED.into()),
             end = data => end,
         }
     }
@@ -109,7 +110,7 @@ impl Session<'_> {
         let mut request = Request::new(ReceiverStream::new(stream));
         mark_data_lane(request.metadata_mut());
         tokio::select! {
-            end = call(channel, request) => end,
+            end = when_woken(call(channel, request)) => end,
             end = self.forward(waiting, &frames, is_old) => end,
         }
     }
