@@ -8,6 +8,7 @@ mod garbage;
 mod handle;
 mod lane;
 mod leader_log;
+mod meters;
 mod shares;
 mod turns;
 mod watchers;
