@@ -173,9 +173,10 @@ pub(super) fn conflicting_entry(
 ) -> Option<u64> {
     let before = std::iter::once((message.index, message.log_term));
     let theirs = before.chain(message.entries.iter().map(|entry| (entry.index, entry.term)));
+    // A message has either entries or omitted ones, so the indexes ascend.
     theirs
         .chain(wire::omitted_entries(message))
-        .filter(|(index, _)| *index <= committed)
+        .take_while(|(index, _)| *index <= committed)
         .find(|(index, term)| term_of(*index).is_some_and(|own| own != 0 && own != *term))
         .map(|(index, _)| index)
 }
