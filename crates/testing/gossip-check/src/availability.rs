@@ -47,6 +47,8 @@ pub struct Availability {
     /// In order of time.
     pub outages: Vec<Outage>,
     pub recoveries: Vec<Recovery>,
+    /// The longest part of an outage in which one majority was healthy. `None` unless invariant A1 was checked.
+    pub longest_healthy_outage: Option<Outage>,
 }
 
 impl Availability {
@@ -73,7 +75,7 @@ impl Availability {
             })
         };
         let recoveries = health.spans.chunk_by(|a, b| a.op.index == b.op.index).filter_map(recovery).collect();
-        Availability { outages, recoveries }
+        Availability { outages, recoveries, longest_healthy_outage: None }
     }
 }
 

@@ -17,7 +17,7 @@ mod tests;
 pub use edn::results_edn;
 pub use faults::{Overlap, had_load_during_a_fault, overlap};
 pub use html::{NodeLog, html};
-pub use properties::{MAIN_PROPERTIES, failed_properties};
+pub use properties::{MAIN_PROPERTIES, failed_properties, passed_checks};
 pub use text::text;
 pub use trace::{Trace, failing_trace};
 

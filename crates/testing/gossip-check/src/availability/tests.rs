@@ -348,3 +348,12 @@ fn a_custom_step_excuses_an_outage_only_while_it_runs_and_only_by_its_effects() 
     }
     assert!(fails("", 29_000));
 }
+
+#[test]
+fn the_healthy_part_of_an_outage_ends_when_the_majority_is_lost() {
+    for (killed, healthy_ms) in [(r#""n1""#, 2_000), (r#""n1" "n2""#, 500)] {
+        let history = with(&format!("kill :value [{killed}]")).outage(500, 2_500).nemesis(3_000, "heal");
+        let outage = history.verdict(3, &[]).availability.longest_healthy_outage;
+        assert_eq!(outage.map(|outage| outage.length()), Some(healthy_ms * MS), "{killed}");
+    }
+}

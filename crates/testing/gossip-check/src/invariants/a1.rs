@@ -61,6 +61,19 @@ pub(crate) fn check(
     tally
 }
 
+/// The longest part of an outage that lies within one of the [`windows`].
+pub(crate) fn longest_healthy_outage(
+    facts: &Facts<'_>,
+    nodes: &[String],
+    (writes, health): (&Writes<'_, '_>, &Health<'_>),
+) -> Option<Outage> {
+    let windows = windows(facts, nodes, health);
+    let parts = writes.outages().into_iter().flat_map(|outage| {
+        windows.iter().map(move |window| Outage { from: outage.from.max(window.from), to: outage.to.min(window.to) })
+    });
+    parts.filter(|part| part.from <= part.to).max_by_key(Outage::length)
+}
+
 /// The periods in which a healthy majority has recovered from its faults, and clients can reach the leader.
 pub(super) fn windows<'n>(facts: &Facts<'_>, nodes: &'n [String], health: &Health<'_>) -> Vec<Window<'n>> {
     let terms = terms(facts.ops);

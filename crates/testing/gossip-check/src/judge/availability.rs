@@ -38,7 +38,8 @@ pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availabilit
     if options.stable_leader {
         checks.push(of_leader(a5::check(facts, &health, &options.delays), options.required.contains(&A5)));
     }
-    Ok((measured, checks))
+    let longest_healthy_outage = a1::longest_healthy_outage(facts, nodes, observed);
+    Ok((Availability { longest_healthy_outage, ..measured }, checks))
 }
 
 fn of_waits((tally, untested): (Tally, Vec<&str>)) -> Check {

@@ -73,6 +73,14 @@ pub fn failed_properties(verdict: &Verdict) -> Vec<String> {
     rows.filter(|(_, row)| row.status == Status::Fail).map(|(id, _)| id.to_owned()).collect()
 }
 
+/// The id and the count of each main property and each invariant whose status is PASS.
+pub fn passed_checks(verdict: &Verdict) -> impl Iterator<Item = (&'static str, u64)> {
+    let [main, _] = properties(verdict);
+    let main = MAIN_PROPERTIES.into_iter().zip(main).filter(|(_, row)| row.status == Status::Pass);
+    let invariants = verdict.checks.iter().filter(|check| Status::of_check(check) == Status::Pass);
+    main.map(|(id, row)| (id, row.count)).chain(invariants.map(|check| (check.id.id(), check.count)))
+}
+
 /// The eight main properties, and the run's other checks.
 pub(super) fn properties(verdict: &Verdict) -> [Vec<Row>; 2] {
     use Invariant::{G1, G2, S1, S2, S3, S4, S9};

@@ -262,7 +262,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         stored: true,
     };
     let retryable = note.flag("retryable?") && is_clean && verdict.validity != Validity::False;
-    let result = RunResult { retryable, failed_checkers, ..RunResult::new(&info, &verdict) };
+    let result = RunResult { retryable, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
     let zero = UNIX_EPOCH + Duration::from_millis(criteria.zero_ms);
     let log = |node: &String| {
         let lines = logs::timed_lines(&folder.file(node).join("gossip-worker.log"), zero);

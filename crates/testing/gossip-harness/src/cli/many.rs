@@ -306,13 +306,19 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     let start = |bug: &'static Planted| {
         let (args, stop) = (args.clone(), stop.clone());
         let begun = Instant::now();
-        tokio::spawn(async move { (bug, search(bug, &args, &stop).await, begun.elapsed().as_secs_f64()) })
+        tokio::spawn(async move {
+            let mut unknown_runs = Vec::new();
+            let found = search(bug, &args, &stop, &mut unknown_runs).await;
+            (bug, found, unknown_runs, begun.elapsed().as_secs_f64())
+        })
     };
     let mut searches = stream::iter(bugs.iter().copied()).map(start).buffer_unordered(args.jobs.into());
     while let Some(finished) = searches.next().await {
-        let (bug, (search, seed), seconds) = finished?;
-        let (validity, cell, (violated, checkers), reason) = match search {
-            Search::Caught(ids, checkers) => (Validity::True, ids.join(" "), (ids, checkers), String::new()),
+        let (bug, (search, seed), unknown_runs, seconds) = finished?;
+        let (validity, cell, (violated, checkers, properties), reason) = match search {
+            Search::Caught(ids, checkers, properties) => {
+                (Validity::True, ids.join(" "), (ids, checkers, properties), String::new())
+            }
             Search::Missed => (Validity::False, "**missed**".into(), Default::default(), String::new()),
             Search::Unknown(why) => (Validity::Unknown, format!("unknown: {why}"), Default::default(), why),
         };
@@ -326,6 +332,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
         results.push(json!({
             "name": name, "workload": workload.name(), "nemesis": nemesis.name(), "verdict": Status::from(validity),
             "violated": violated, "failed_checkers": checkers, "reason": reason, "seed": seed, "seconds": seconds,
+            "failed_properties": properties, "unknown_runs": unknown_runs,
         }));
         warn_if_not_stored(write(&results));
     }
@@ -334,8 +341,8 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
 
 /// The result of trying to catch a planted bug.
 enum Search {
-    /// The bug was caught. Contains the guarantees that it violated, and the checkers that failed.
-    Caught(Vec<String>, Vec<String>),
+    /// The bug was caught. Contains the guarantees that it violated, and the checkers and main properties that failed.
+    Caught(Vec<String>, Vec<String>, Vec<String>),
     /// Every seed was run, and none exposed the bug.
     Missed,
     /// Some seed could not be run, or no run had a verdict.
@@ -348,8 +355,14 @@ fn spec(row: &Planted, args: &MutantArgs, seed: u64) -> Result<Spec, String> {
     Ok(Spec { mutant: Some(row.name.into()), planner, time_limit: spec.time_limit.max(row.min_time_limit), ..spec })
 }
 
-/// Tries seeds until a run violates a guarantee that the bug is known to break.
-async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) -> (Search, u64) {
+/// Tries seeds until a run violates a guarantee that the bug is known to break. Adds the reason of each run without a
+/// verdict to `unknown_runs`.
+async fn search(
+    row: &Planted,
+    args: &MutantArgs,
+    stop: &watch::Receiver<bool>,
+    unknown_runs: &mut Vec<String>,
+) -> (Search, u64) {
     let spec = match spec(row, args, 0) {
         Ok(spec) => spec,
         Err(line) => return (Search::Unknown(line), 0),
@@ -364,23 +377,26 @@ async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) 
     }
     let mut seed = 0;
     let mut harness_error = None;
-    let mut unknown_runs = Vec::new();
     for &next in seeds.iter().take_while(|_| !*stop.borrow()) {
         seed = next;
         match one(with_seed(seed), stop.clone(), &Progress::quiet()).await {
             Ok(outcome) => {
                 if row.is_caught_by(&outcome.result) {
-                    return (Search::Caught(outcome.result.violated, outcome.result.failed_checkers), seed);
+                    let result = outcome.result;
+                    return (Search::Caught(result.violated, result.failed_checkers, result.failed_properties), seed);
                 }
                 if outcome.validity == Validity::Unknown {
                     unknown_runs.push(reasons(&outcome).join("; "));
                 }
             }
             // A cluster that cannot start does not count as catching the bug, because the cause is unknown.
-            Err(error) => harness_error = Some(format!("{error:#}")),
+            Err(error) => {
+                unknown_runs.push(format!("harness: {error:#}"));
+                harness_error = Some(format!("{error:#}"));
+            }
         }
     }
     let interrupted = stop.borrow().then(|| "interrupted".to_owned());
-    let undecided = if unknown_runs.len() == seeds.len() { unknown_runs.pop() } else { None };
+    let undecided = if unknown_runs.len() == seeds.len() { unknown_runs.last().cloned() } else { None };
     (interrupted.or(harness_error).or(undecided).map_or(Search::Missed, Search::Unknown), seed)
 }

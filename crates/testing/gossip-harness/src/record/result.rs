@@ -1,10 +1,13 @@
 //! `result.json`: the outcome of one run, in machine-readable form. The local tier and the Jepsen tier both write it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use gossip_check::availability::Outage;
+use gossip_check::faults;
+use gossip_check::history::Op;
 use gossip_check::judge::{Checker, Validity, Verdict};
-use gossip_check::report::{RunInfo, failed_properties};
+use gossip_check::report::{RunInfo, failed_properties, passed_checks};
 use serde::{Deserialize, Serialize};
 
 /// The file's name in a run's folder.
@@ -94,9 +97,21 @@ pub struct RunResult {
     pub failed_properties: Vec<String>,
     /// The number of events that could have violated each guarantee, by id. `L` is linearizability.
     pub checks: BTreeMap<String, u64>,
+    /// The same for each main property and each invariant whose status in the report is PASS.
+    #[serde(default)]
+    pub passed_checks: BTreeMap<String, u64>,
+    /// How often each kind of fault was injected.
+    #[serde(default)]
+    pub faults: BTreeMap<String, u64>,
+    /// What replaced the faults that the machine cannot inject.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub substitutes: BTreeSet<String>,
     /// The longest time in which writes were sent and none was acknowledged, in seconds. Absent if no write completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_outage_s: Option<f64>,
+    /// The longest such time while one majority was healthy. Absent unless invariant A1 was checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_healthy_outage_s: Option<f64>,
     /// How often each rare event occurred. Only local runs count them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub events: BTreeMap<String, u64>,
@@ -114,7 +129,8 @@ pub struct RunResult {
 
 impl RunResult {
     /// The result of a run that was checked.
-    pub fn new(run: &RunInfo, verdict: &Verdict) -> Self {
+    pub fn new(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> Self {
+        let seconds = |outage: Outage| (outage.length() / 1_000_000) as f64 / 1e3;
         let violated = violated(verdict);
         let checks = verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count));
         let linearizability = verdict.linearizability.as_ref().map(|found| ("L".to_owned(), found.count));
@@ -127,10 +143,11 @@ impl RunResult {
             seed: run.seed,
             reproduction: run.repro.clone(),
             checks: checks.chain(linearizability).collect(),
-            longest_outage_s: verdict
-                .availability
-                .longest_outage()
-                .map(|outage| (outage.length() / 1_000_000) as f64 / 1e3),
+            passed_checks: passed_checks(verdict).map(|(id, count)| (id.to_owned(), count)).collect(),
+            faults: faults::injected(ops),
+            substitutes: faults::substitutes(ops),
+            longest_outage_s: verdict.availability.longest_outage().map(seconds),
+            longest_healthy_outage_s: verdict.availability.longest_healthy_outage.map(seconds),
             events: BTreeMap::new(),
             coverage: BTreeMap::new(),
             reasons: reasons(verdict, &violated),

@@ -72,6 +72,10 @@ pub(crate) fn result(verdict: Status) -> RunResult {
         checks: [("S1".into(), 12), ("G1".into(), 0)].into(),
         reasons: Vec::new(),
         longest_outage_s: None,
+        longest_healthy_outage_s: None,
+        passed_checks: Default::default(),
+        faults: Default::default(),
+        substitutes: Default::default(),
         retryable: false,
         folder: Some("store/run".into()),
     }

@@ -233,7 +233,7 @@ impl Store {
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
         self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
         let Conditions { events, coverage, .. } = self.conditions.clone();
-        let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict) };
+        let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict, ops) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
         let validity = verdict.validity;
         let folder = self.folder.path().to_owned();
