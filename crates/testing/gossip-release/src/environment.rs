@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
 use crate::process::{command, output};
-use crate::settings::variable;
+use crate::settings::{Tier, variable};
 
 /// The file with one entry on each line: its name, a tab and its value.
 pub(crate) const FILE: &str = "environment.tsv";
@@ -21,6 +21,9 @@ pub(crate) const MASTER_SEED: &str = "master seed";
 pub(crate) const SIZES: &str = "sizes";
 /// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
+
+/// The start of the key of an entry with the time that a tier took.
+pub(crate) const SECONDS_OF: &str = "seconds of tier ";
 
 /// Names and values, in order.
 #[derive(Debug, Default)]
@@ -58,6 +61,18 @@ impl Facts {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
+    /// The time that a tier took, summed over all machines.
+    pub(crate) fn seconds(&self, tier: Tier) -> Option<u64> {
+        let entries = self.0.iter().filter(|(name, _)| name.strip_prefix(SECONDS_OF) == Some(tier.name()));
+        entries.filter_map(|(_, seconds)| seconds.parse().ok()).reduce(u64::saturating_add)
+    }
+
+    pub(crate) fn set_seconds(&mut self, tier: Tier, seconds: u64) {
+        let key = format!("{SECONDS_OF}{}", tier.name());
+        self.0.retain(|(name, _)| *name != key);
+        self.add(&key, seconds.to_string());
+    }
+
     pub(crate) fn to_tsv(&self) -> String {
         self.0.iter().map(|(name, value)| format!("{name}\t{value}\n")).collect()
     }
@@ -91,6 +106,14 @@ impl Checkout {
     pub(crate) fn describe(&self) -> String {
         format!("{}{}", self.commit, if self.has_changes { " with changes" } else { "" })
     }
+}
+
+/// An entry with the digest of each shipped program that the runs on real nodes start.
+pub(crate) fn program_digests() -> [(String, String); 3] {
+    ["gossip-worker", "gossipctl", "gossip-scan"].map(|program| {
+        let digest = fs::read(format!("target/release/{program}")).map(|bytes| format!("{:x}", Sha256::digest(bytes)));
+        (format!("SHA-256 of {program}"), digest.unwrap_or_else(|_| "not found".into()))
+    })
 }
 
 /// The time in UTC: `2026-11-23T10:15:30Z`.

@@ -1,7 +1,6 @@
 //! Executes one Jepsen run, and repeats it while its verdict is unknown.
 
 mod batch;
-mod clusters;
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -12,10 +11,9 @@ use anyhow::{Context, Result, ensure};
 use gossip_harness::result::{RunResult, Status};
 
 use self::batch::{Batch, Lost};
-pub(crate) use self::clusters::Clusters;
 use crate::process::{self, Exit};
 use crate::rows;
-use crate::settings::number;
+use crate::settings::{BadInput, number, processors};
 
 /// The script that runs Jepsen in the control container.
 pub(crate) const PROGRAM: &str = "jepsen/gossip-rs/bin/run";
@@ -25,6 +23,8 @@ const PROJECT: &str = "jepsen/gossip-rs";
 pub(crate) const ROOT: &str = "../../";
 /// The variable that selects a cluster of containers, for the scripts.
 const CLUSTER_VARIABLE: &str = "GOSSIP_CLUSTER";
+/// The limit of `docker/compose`.
+const MAX_CLUSTERS: u64 = 9;
 
 /// Clusters start one at a time, because the first start builds the images and creates the SSH key for all.
 static STARTING: Mutex<()> = Mutex::new(());
@@ -35,15 +35,17 @@ pub(crate) struct Outcome {
     /// The worse of the result and the exit code.
     pub(crate) status: Status,
     pub(crate) result: Option<RunResult>,
-    /// Why the run did not pass, and whether it was repeated.
+    /// Why the run did not pass.
     pub(crate) notes: Vec<String>,
+    /// Why each earlier attempt had no verdict.
+    pub(crate) earlier: Vec<String>,
     /// The verdict is unknown, and the run either finished or failed in the harness. Any other crash may be due to the service.
     is_repeatable: bool,
 }
 
 impl Outcome {
     fn without_result(note: String) -> Outcome {
-        Outcome { status: Status::Unknown, result: None, notes: vec![note], is_repeatable: false }
+        Outcome { status: Status::Unknown, result: None, notes: vec![note], earlier: Vec::new(), is_repeatable: false }
     }
 }
 
@@ -60,6 +62,13 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
+    /// There are several clusters of containers, because a run mostly waits. Each starts with its first run.
+    pub(crate) fn for_each_cluster() -> Result<Vec<Runner>> {
+        let count = number("JEPSEN_CLUSTERS", processors().min(4))?;
+        ensure!(count <= MAX_CLUSTERS, BadInput(format!("JEPSEN_CLUSTERS={count}: must be at most {MAX_CLUSTERS}")));
+        (1..=count).map(Runner::from_environment).collect()
+    }
+
     fn from_environment(cluster: u64) -> Result<Runner> {
         Ok(Runner { cluster, batch: None, margin: number("JEPSEN_MARGIN", 900)?, grace: number("JEPSEN_GRACE", 60)? })
     }
@@ -87,11 +96,10 @@ impl Runner {
                 process::remove(kept.as_ref())?;
                 fs::rename(path, kept).with_context(|| format!("renaming {}", path.display()))?;
             }
-            earlier.push(rows::earlier_attempt(&outcome.notes.join("; ")));
+            earlier.push(outcome.notes.join("; "));
             outcome = self.try_once(&log, &folder, seconds, options)?;
         }
-        outcome.notes.splice(..0, earlier);
-        Ok(outcome)
+        Ok(Outcome { earlier, ..outcome })
     }
 
     fn try_once(&mut self, log: &Path, folder: &Path, seconds: u64, options: &[String]) -> Result<Outcome> {
@@ -133,7 +141,7 @@ impl Runner {
         let has_finished = exit == Exit(Some(2)) && result.verdict == Status::Unknown;
         let is_repeatable =
             status == Status::Unknown && result.violated.is_empty() && (has_finished || result.retryable);
-        Ok(Outcome { status, result: Some(result), notes, is_repeatable })
+        Ok(Outcome { status, result: Some(result), notes, earlier: Vec::new(), is_repeatable })
     }
 
     /// Executes a command in the cluster's JVM, which it starts if necessary.

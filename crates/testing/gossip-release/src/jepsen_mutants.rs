@@ -14,17 +14,20 @@ use gossip_harness::result::Status;
 use gossip_harness::schedule::{Nemesis, Planner, Shape};
 use serde::{Deserialize, Serialize};
 
-use crate::jepsen::{self, Clusters, Outcome, Runner};
+use crate::jepsen::{self, Outcome, Runner};
 use crate::plan::{self, Run};
+use crate::pool::{self, Next};
 use crate::process;
-use crate::rows::Verdict;
+use crate::rows::{self, Verdict};
 use crate::settings::{self, BadInput};
 
 /// The name of a run without a bug.
 pub(crate) const CONTROL: &str = "control";
 
 /// The argument that selects the bugs of the main properties.
-const PROPERTIES: &str = "properties";
+pub(crate) const PROPERTIES: &str = "properties";
+/// A master seed that has caught all of them.
+pub(crate) const KNOWN_SEED: &str = "20261229";
 /// The size of a `lein run test` without options, in which those bugs must be caught.
 const DEFAULT_NODES: usize = 5;
 const DEFAULT_SECONDS: u64 = 60;
@@ -62,6 +65,12 @@ pub(crate) struct Search {
     /// The checkers whose own verdict on that run was FAIL.
     #[serde(default)]
     pub(crate) failed_checkers: Vec<String>,
+    /// The main properties whose row failed in that run.
+    #[serde(default)]
+    pub(crate) failed_properties: Vec<String>,
+    /// The reason of each run that had no verdict.
+    #[serde(default)]
+    pub(crate) unknown_runs: Vec<String>,
     /// Why the verdict is UNKNOWN.
     pub(crate) reason: String,
     /// The seed of the last run.
@@ -74,10 +83,15 @@ impl Search {
     fn note(&mut self, Try { seed, outcome, seconds }: Try) -> Status {
         self.seed = Some(seed.into());
         self.seconds += seconds;
-        self.reason = outcome.notes.join("; ");
+        self.reason = rows::note(&outcome.earlier, outcome.notes.clone());
+        self.unknown_runs.extend(outcome.earlier);
+        if outcome.status == Status::Unknown {
+            self.unknown_runs.push(outcome.notes.join("; "));
+        }
         if let Some(result) = outcome.result.filter(|result| !result.violated.is_empty()) {
             self.violated = result.violated;
             self.failed_checkers = result.failed_checkers;
+            self.failed_properties = result.failed_properties;
         }
         outcome.status
     }
@@ -145,7 +159,7 @@ impl Searcher {
     }
 
     pub(crate) fn run(&self) -> Result<Searches> {
-        let mut clusters = Clusters::from_environment()?;
+        let mut clusters = Runner::for_each_cluster()?;
         process::remove(&self.out)?;
         process::create_folder(&self.out)?;
         let built = process::command("tools/build-mutants").status().context("starting tools/build-mutants")?;
@@ -157,7 +171,8 @@ impl Searcher {
         let mut keys = HashSet::new();
         let first_of_each_key = self.bugs.iter().filter(|bug| has_seeds(bug) && keys.insert(self.control_key(bug)));
         let mut controls = HashMap::new();
-        clusters.run(
+        pool::run(
+            &mut clusters,
             first_of_each_key.collect(),
             |runner, bug| (self.control_key(bug), self.control(runner, bug)),
             |(key, control)| {
@@ -174,15 +189,16 @@ impl Searcher {
             }
             _ => unproven(bug, NO_USEFUL_SEED.into()),
         };
-        clusters.run(self.bugs.clone(), search, |search| self.record(&mut searches, search))?;
+        pool::run(&mut clusters, self.bugs.clone(), search, |search| self.record(&mut searches, search))?;
         Ok(searches)
     }
 
-    fn record(&self, searches: &mut Searches, search: Search) -> Result<()> {
+    fn record(&self, searches: &mut Searches, search: Search) -> Result<Next> {
         stdout::text(search.table_row());
         searches.mutants.push(search);
         process::write(&self.out.join("table.md"), &searches.table())?;
-        process::write(&self.out.join("result.json"), &serde_json::to_string_pretty(searches)?)
+        process::write(&self.out.join("result.json"), &serde_json::to_string_pretty(searches)?)?;
+        Ok(Next::Continue)
     }
 
     /// Runs the control, without a bug. Tries seeds until one has a verdict.
@@ -221,6 +237,8 @@ impl Searcher {
             verdict: Status::Unknown,
             violated: Vec::new(),
             failed_checkers: Vec::new(),
+            failed_properties: Vec::new(),
+            unknown_runs: Vec::new(),
             reason: "interrupted".into(),
             seed: None,
             seconds: 0.0,

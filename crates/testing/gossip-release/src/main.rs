@@ -2,15 +2,20 @@
 //!
 //! Every verdict comes from a result file and an exit code, never from a log or a report.
 
+mod comparison;
+mod counts;
 mod environment;
 mod jepsen;
 mod jepsen_mutants;
 mod nightly;
 mod plan;
+mod pool;
 mod process;
+mod results;
 mod rows;
 mod settings;
 mod signoff;
+mod suite;
 mod tiers;
 
 use std::process::ExitCode;

@@ -8,19 +8,31 @@ use gossip_harness::result::Status;
 
 use crate::environment::{self, Checkout};
 use crate::process;
+use crate::results::Results;
 use crate::rows::Row;
-use crate::settings::{self, Selection, Settings, Tier};
+use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::{self, Record};
 
 pub(crate) fn command(selection: Selection) -> Result<Status> {
     let timestamp = environment::now().replace(['-', ':'], "");
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
-    let settings = Settings::read(selection, PathBuf::from(out), 120)?;
-    run(Record::create(&settings)?)
+    let settings = Settings::read(selection, PathBuf::from(out), Purpose::Nightly)?;
+    let previous = read_previous(&settings.selection)?;
+    run(Record::create(&settings)?, previous)
+}
+
+/// Must be called before anything is written, because the new results may replace the earlier ones.
+pub(crate) fn read_previous(selection: &Selection) -> Result<Option<Results>, BadInput> {
+    selection
+        .previous
+        .as_deref()
+        .map(Results::read)
+        .transpose()
+        .map_err(|error| BadInput(format!("--previous {error}")))
 }
 
 /// Runs the steps that the record does not have yet.
-pub(crate) fn run(mut record: Record<'_>) -> Result<Status> {
+pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<Status> {
     let Settings { master_seed, selection, out, .. } = record.settings;
     let mut tiers = selection.tiers.clone();
     if tiers.is_empty() {
@@ -29,26 +41,27 @@ pub(crate) fn run(mut record: Record<'_>) -> Result<Status> {
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
     process::catch_signals()?;
 
-    let mut interrupted = false;
+    let mut stop_reason = None;
     for (&tier, number) in tiers.iter().zip(1..) {
         stdout::line(format_args!("\n== {}, tier {number} of {}", tier.name(), tiers.len()));
         record.step(tier.name(), |record| run_tier(tier, record))?;
-        interrupted = process::is_interrupted();
-        if interrupted {
-            record.add(Row::unknown(tier, "remaining tests", "interrupted by a signal"))?;
+        stop_reason = record.stop_reason();
+        if let Some(reason) = stop_reason {
+            record.add(Row::unknown(tier, "remaining tests", reason))?;
             break;
         }
     }
-    if !interrupted {
+    if stop_reason.is_none() {
         record.facts.add(environment::ENDED, environment::now());
     }
-    record.finish()?;
+    record.finish(previous.as_ref())?;
     stdout::text(format_args!("\n{}", record.summary()));
     Ok(record.status())
 }
 
 /// A tier that fails to run gets a row with an unknown verdict, and the next tier still runs.
 fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
+    record.start_clock(tier);
     if let Err(error) = tiers::run(tier, record) {
         record.add(Row::unknown(tier, "entire tier", format!("{error:#}")))?;
     } else if record.rows().iter().all(|row| row.tier != tier) {

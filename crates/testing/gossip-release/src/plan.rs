@@ -1,10 +1,15 @@
 //! The runs that the nightly executes and a sign-off requires, and their seeds.
 
-use gossip_check::invariants::Invariant;
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
+use anyhow::Result;
 use gossip_harness::mutants::{self, Planted};
 use gossip_harness::schedule::Nemesis;
-use gossip_harness::workload::Kind;
 use sha2::{Digest, Sha256};
+
+use crate::settings::{Purpose, Selection, Settings, Tier};
+use crate::suite::Suite;
 
 /// The simulator's fault levels.
 pub(crate) const LEVELS: [&str; 3] = ["1", "2", "3"];
@@ -18,12 +23,14 @@ pub(crate) const RELEASED_WORKER: &str = "target/released/gossip-worker";
 /// The minimum seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
 const UPGRADE_SECONDS: u64 = 60;
 
-/// The id and title of each guarantee that the local tier and Jepsen must check.
-pub(crate) fn guarantees() -> impl Iterator<Item = (&'static str, &'static str)> {
-    use Invariant::{A1, A2, A3, A4, A5, G2};
-    let invariants = Invariant::CATALOGUE.into_iter().chain([G2, A1, A2, A3, A4, A5]);
-    [("L", "Linearizability")].into_iter().chain(invariants.map(|of| (of.id(), of.title())))
-}
+/// The minimum seconds of load that leave room for two long faults.
+const LONG_FAULT_SECONDS: u64 = 120;
+
+/// The minimum seconds of load in which `fault-points` reaches its last point, the snapshot transfer, more than once.
+const FAULT_POINT_SECONDS: u64 = 90;
+
+/// The most workloads that a nemesis meets by rotation.
+const ROTATING_WORKLOADS: usize = 2;
 
 /// One test run, on local processes or with Jepsen.
 #[derive(Clone, Debug)]
@@ -34,13 +41,14 @@ pub(crate) struct Run {
     /// Seconds of load.
     pub(crate) seconds: u64,
     pub(crate) tls: bool,
+    pub(crate) long_faults: bool,
 }
 
 impl Run {
     /// A run without TLS, on three nodes unless the nemesis needs more.
     pub(crate) fn new(workload: &str, nemesis: &str, seconds: u64) -> Run {
         let nodes = Nemesis::named(nemesis).unwrap_or(Nemesis::None).default_nodes();
-        Run { workload: workload.into(), nemesis: nemesis.into(), nodes, seconds, tls: false }
+        Run { workload: workload.into(), nemesis: nemesis.into(), nodes, seconds, tls: false, long_faults: false }
     }
 
     /// Whether the nodes start on the last release.
@@ -51,14 +59,11 @@ impl Run {
     /// The options that both local and Jepsen runs accept. `root` is the path to the checkout from the tier's working
     /// directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
-        let pair = ["--workload", &self.workload, "--nemesis", &self.nemesis].map(str::to_owned);
-        pair.into_iter().chain(self.other_options(root)).collect()
-    }
-
-    /// The [options](Run::options) other than the workload and the nemesis.
-    pub(crate) fn other_options(&self, root: &str) -> Vec<String> {
-        let Run { nodes, seconds, tls, .. } = self;
-        let mut options = format!("--nodes {nodes} --time-limit {seconds}");
+        let Run { workload, nemesis, nodes, seconds, tls, long_faults } = self;
+        let mut options = format!("--workload {workload} --nemesis {nemesis} --nodes {nodes} --time-limit {seconds}");
+        if *long_faults {
+            options += " --long-faults";
+        }
         if *tls {
             options += " --tls";
         }
@@ -71,46 +76,78 @@ impl Run {
     /// Identifies this run within its tier. Used for its seed and its file names.
     pub(crate) fn key(&self) -> Vec<String> {
         let key = [self.workload.clone(), self.nemesis.clone(), self.nodes.to_string(), self.seconds.to_string()];
-        key.into_iter().chain(self.tls.then(|| "tls".into())).collect()
+        let features = [self.tls.then_some("tls"), self.long_faults.then_some("long-faults")];
+        key.into_iter().chain(features.into_iter().flatten().map(str::to_owned)).collect()
     }
 }
 
-pub(crate) fn workloads() -> Vec<String> {
-    Kind::ALL.iter().map(|kind| kind.name().into()).collect()
+pub(crate) fn suite(tier: Tier) -> Result<Suite> {
+    if tier == Tier::Jepsen { Suite::jepsen() } else { Ok(Suite::local()) }
 }
 
-pub(crate) fn nemeses() -> Vec<String> {
-    Nemesis::matrix().map(|nemesis| nemesis.name().into()).collect()
+/// The selected runs of the tier `local` or `jepsen`, in the order in which they start. A selection never changes a run.
+pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
+    let Settings { selection, time_limit, long_limit, .. } = settings;
+    let mut runs = pairs(tier, &suite(tier)?, settings);
+    runs.extend(feature_runs(*time_limit));
+    if tier == Tier::Jepsen {
+        runs.extend(long_limit.iter().flat_map(|&seconds| long_runs().map(|run| Run { seconds, ..run })));
+    } else {
+        runs.push(Run::new("crash-recovery", "fault-points", FAULT_POINT_SECONDS.max(*time_limit)));
+    }
+    // With some time limits, one of these is also among the pairs.
+    let mut keys = HashSet::new();
+    runs.retain(|run| is_selected(run, selection) && keys.insert(run.key()));
+    if tier == Tier::Jepsen {
+        runs = runs.into_iter().skip(selection.part.number - 1).step_by(selection.part.count).collect();
+    }
+    // Overlapping faults are the most likely to fail. A long run at the end would leave processors idle.
+    runs.sort_by_key(|run| (run.nemesis != Nemesis::Combined.name(), Reverse(run.seconds)));
+    Ok(runs)
 }
 
-/// Every combination of these workloads and nemeses. An empty list means all.
-pub(crate) fn matrix(only_workloads: &[String], only_nemeses: &[String], seconds: u64) -> Vec<Run> {
-    let workloads = if only_workloads.is_empty() { workloads() } else { only_workloads.to_vec() };
-    let nemeses = if only_nemeses.is_empty() { nemeses() } else { only_nemeses.to_vec() };
-    workloads.iter().flat_map(|workload| nemeses.iter().map(|nemesis| Run::new(workload, nemesis, seconds))).collect()
+fn is_selected(run: &Run, selection: &Selection) -> bool {
+    let allows = |names: &[String], name: &String| names.is_empty() || names.contains(name);
+    allows(&selection.workload, &run.workload) && allows(&selection.nemesis, &run.nemesis)
 }
 
-/// The nemeses under which Jepsen runs every workload, each with its number of nodes.
-const MAIN_NEMESES: [(Nemesis, usize); 6] = [
-    (Nemesis::PartitionRandomHalves, 5),
-    (Nemesis::PartitionRandomNode, 5),
-    (Nemesis::KillRandomNode, 3),
-    (Nemesis::PauseRandomNode, 3),
-    (Nemesis::ClockSkew, 3),
-    (Nemesis::Combined, 5),
-];
+/// The nemeses under which a tier runs every workload, each with its number of nodes.
+pub(crate) fn main_nemeses(tier: Tier) -> &'static [(Nemesis, usize)] {
+    match tier {
+        Tier::Jepsen => &[
+            (Nemesis::PartitionRandomHalves, 5),
+            (Nemesis::PartitionRandomNode, 5),
+            (Nemesis::KillRandomNode, 3),
+            (Nemesis::PauseRandomNode, 3),
+            (Nemesis::ClockSkew, 3),
+            (Nemesis::Combined, 5),
+        ],
+        _ => &[(Nemesis::Combined, 3)],
+    }
+}
 
-/// Jepsen's part of the matrix: every workload under the main nemeses, and every other nemesis with two workloads. The local tier
-/// covers all pairs.
-pub(crate) fn jepsen_matrix(seconds: u64) -> Vec<Run> {
-    let workloads = workloads();
-    let main = |workload: &String| {
-        MAIN_NEMESES.map(|(nemesis, nodes)| Run { nodes, ..Run::new(workload, &nemesis.name(), seconds) })
+/// Every workload under the main nemeses, and each other nemesis with workloads that the master seed selects.
+///
+/// The runs are ordered by nemesis, so that a part has the same nemeses every night.
+fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
+    let mut shuffled: Vec<&String> = suite.workloads.iter().collect();
+    shuffled.sort_by_cached_key(|workload| seed_for(&settings.master_seed, ["rotation", tier.name(), workload]));
+    let rotating = match (tier, settings.purpose) {
+        _ if settings.selection.has_all_pairs() => shuffled.len(),
+        (Tier::Jepsen, Purpose::Signoff) => 1,
+        _ => ROTATING_WORKLOADS,
     };
-    let others = Nemesis::matrix().filter(|nemesis| MAIN_NEMESES.iter().all(|(main, _)| main != nemesis));
-    let others = others.flat_map(|nemesis| [nemesis; 2]).zip(workloads.iter().cycle());
-    let others = others.map(|(nemesis, workload)| Run::new(workload, &nemesis.name(), seconds));
-    workloads.iter().flat_map(main).chain(others).collect()
+    let mut runs = Vec::new();
+    for nemesis in &suite.nemeses {
+        if let Some(&(main, nodes)) = main_nemeses(tier).iter().find(|(main, _)| main.name() == *nemesis) {
+            let seconds = if main == Nemesis::Combined { settings.time_limit } else { settings.single_fault_limit };
+            runs.extend(suite.workloads.iter().map(|workload| Run { nodes, ..Run::new(workload, nemesis, seconds) }));
+        } else {
+            runs.extend(shuffled[..rotating].iter().map(|workload| Run::new(workload, nemesis, settings.time_limit)));
+            shuffled.rotate_left(ROTATING_WORKLOADS);
+        }
+    }
+    runs
 }
 
 /// Jepsen's long runs, with the seconds of load that a sign-off requires.
@@ -121,11 +158,16 @@ pub(crate) fn long_runs() -> [Run; 2] {
     ]
 }
 
-/// The local and Jepsen runs in addition to the matrix: with TLS, and an upgrade from the last release.
-pub(crate) fn feature_runs(seconds: u64) -> [Run; 2] {
+/// The local and Jepsen runs in addition to the matrix: with TLS, an upgrade from the last release, and with
+/// partitions that last long enough for a false "dead" verdict.
+pub(crate) fn feature_runs(seconds: u64) -> [Run; 3] {
     [
         Run { tls: true, ..Run::new("full-lifecycle", "combined", seconds) },
         Run::new("full-lifecycle", &Nemesis::Upgrade.name(), seconds.max(UPGRADE_SECONDS)),
+        Run {
+            long_faults: true,
+            ..Run::new("asymmetric-partition", "partition-asymmetric", seconds.max(LONG_FAULT_SECONDS))
+        },
     ]
 }
 

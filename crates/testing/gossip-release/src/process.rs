@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -75,6 +75,13 @@ pub(crate) fn run_logged(mut command: Command, log: &Path) -> Result<Exit> {
     Ok(Exit(child.wait()?.code()))
 }
 
+/// Like [`run_logged`], but prints nothing, because other commands run at the same time.
+pub(crate) fn run_quietly(mut command: Command, log: &Path) -> Result<Exit> {
+    let file = create(log)?;
+    let status = command.stdout(file.try_clone()?).stderr(file).status();
+    Ok(Exit(status.with_context(|| format!("starting {}", command.get_program().display()))?.code()))
+}
+
 /// The output of a command that succeeds: stdout, then stderr.
 pub(crate) fn output(command: &mut Command) -> Option<String> {
     let output = command.output().ok().filter(|output| output.status.success())?;
@@ -103,6 +110,13 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// The absolute path of `name` in `folder`, cleared of anything left by an earlier run.
+pub(crate) fn new_path(folder: &Path, name: &str) -> Result<PathBuf> {
+    let path = std::path::absolute(folder.join(name))?;
+    remove(&path)?;
+    Ok(path)
 }
 
 /// Copies a run's folder.

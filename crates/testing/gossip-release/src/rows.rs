@@ -1,11 +1,13 @@
 //! The results table: `rows.tsv`, and the Markdown tables generated from it.
 
 use std::fmt::Write as _;
+use std::str::FromStr;
 
 use gossip_harness::coverage;
 use gossip_harness::events::Counts;
 use gossip_harness::result::{RunResult, Status};
 
+use crate::counts;
 use crate::settings::Tier;
 
 /// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` marks an empty field.
@@ -15,10 +17,10 @@ pub(crate) const FILE: &str = "rows.tsv";
 pub(crate) const MAX_REPEATS: usize = 2;
 
 /// The note of a repeated run starts with this text, once for each earlier attempt.
-pub(crate) const REPEATED: &str = "repeated after an unknown verdict";
+const REPEATED: &str = "repeated after an unknown verdict";
 
-/// The name of a run's longest outage among its counts.
-pub(crate) const OUTAGE_MS: &str = "outage-ms";
+/// In a note, this text precedes each substitute for a fault.
+const SUBSTITUTE: &str = "substitute: ";
 
 /// The verdict of a row.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -78,7 +80,7 @@ pub(crate) struct Row {
     pub(crate) seed: String,
     pub(crate) verdict: Verdict,
     pub(crate) seconds: Option<u64>,
-    /// The number of comparisons that each check made.
+    /// See [`counts`].
     pub(crate) checks: String,
     pub(crate) note: String,
     /// The command that repeats the run.
@@ -106,10 +108,49 @@ impl Row {
         Row::new(tier, what, Verdict::Test(Status::Unknown), note)
     }
 
-    /// The value of each of the row's [counts](check_counts).
+    /// The value of each of the row's [`counts`].
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
         let counts = self.checks.split(", ").filter_map(|count| count.split_once(' '));
         counts.filter_map(|(name, count)| Some((name, count.parse().ok()?)))
+    }
+
+    /// One of the row's [`counts`].
+    pub(crate) fn value<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.checks.split(", ").find_map(|entry| entry.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    /// The properties and invariants that failed.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &str> {
+        self.counts().filter_map(|(name, _)| name.strip_prefix(counts::FAILED))
+    }
+
+    /// Adds the counts and the substituted faults of the row's run.
+    pub(crate) fn with_result(self, result: Option<&RunResult>) -> Row {
+        let Some(result) = result else { return self };
+        let substitutes = result.substitutes.iter().map(|text| format!("{SUBSTITUTE}{}", text.replace(';', ",")));
+        let note = note(&[], [self.note].into_iter().chain(substitutes));
+        Row { checks: counts::of_run(result), note, ..self }
+    }
+
+    pub(crate) fn substitutes(&self) -> impl Iterator<Item = &str> {
+        self.note.split("; ").filter_map(|part| part.strip_prefix(SUBSTITUTE))
+    }
+
+    /// The number of earlier attempts that had no verdict.
+    pub(crate) fn repeats(&self) -> usize {
+        self.note.matches(REPEATED).count()
+    }
+
+    /// Whether the row has a verdict other than a pass.
+    pub(crate) fn is_problem(&self) -> bool {
+        self.verdict.status().is_some_and(|status| status != Status::Pass)
+    }
+
+    /// The row as an item of a list.
+    pub(crate) fn describe(&self) -> String {
+        let [what, nemesis, _, _, verdict, _, _, note, _] = self.cells();
+        let note = if self.note.is_empty() { String::new() } else { format!(" ({note})") };
+        format!("{verdict}: {}, {what}: {nemesis}{note}", self.tier.name())
     }
 
     /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
@@ -139,19 +180,30 @@ impl Row {
     }
 }
 
-/// The comparisons of each check, the rare events and the contract's coverage, unless zero: `S1 12, guard-lost 2, NOT_OWNER 3`.
-pub(crate) fn check_counts(result: &RunResult) -> String {
-    let counts = result.checks.iter().chain(&result.events).chain(&result.coverage).filter(|(_, count)| **count > 0);
-    let outage = result.longest_outage_s.map(|seconds| format!("{OUTAGE_MS} {:.0}", seconds * 1000.0));
-    counts.map(|(id, count)| format!("{id} {count}")).chain(outage).collect::<Vec<_>>().join(", ")
+/// A note that lists why each earlier attempt had no verdict, and then the remarks on the last one.
+pub(crate) fn note(earlier: &[String], remarks: impl IntoIterator<Item = String>) -> String {
+    let earlier = earlier.iter().map(|reason| format!("{REPEATED} ({reason})"));
+    earlier.chain(remarks).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
-/// The part of a note that lists an earlier attempt.
-pub(crate) fn earlier_attempt(reason: &str) -> String {
-    format!("{REPEATED} ({reason})")
+/// The highest value of a count, with its row.
+pub(crate) fn highest<'a>(name: &str, rows: impl IntoIterator<Item = &'a Row>) -> Option<(u64, &'a Row)> {
+    rows.into_iter().filter_map(|row| Some((row.value(name)?, row))).max_by_key(|(value, _)| *value)
 }
 
-/// The sums of the [counts](check_counts) of a tier's runs.
+/// A Markdown section with a list, or nothing if there are no lines.
+pub(crate) fn list(title: &str, lines: &[String]) -> String {
+    if lines.is_empty() { String::new() } else { format!("\n## {title}\n\n- {}\n", lines.join("\n- ")) }
+}
+
+/// The lists of the rows that did not pass, and of those that needed several attempts.
+pub(crate) fn problems(rows: &[Row]) -> String {
+    let not_valid: Vec<String> = rows.iter().filter(|row| row.is_problem()).map(Row::describe).collect();
+    let repeated: Vec<String> = rows.iter().filter(|row| row.repeats() > 0).map(Row::describe).collect();
+    list("Not valid", &not_valid) + &list("Repeated", &repeated)
+}
+
+/// The sums of the [`counts`] of a tier's runs.
 pub(crate) fn total_counts<'a>(tier: Tier, rows: impl IntoIterator<Item = &'a Row>) -> Counts {
     let mut sums = Counts::new();
     for (name, count) in rows.into_iter().filter(|row| row.tier == tier).flat_map(Row::counts) {
@@ -211,8 +263,7 @@ pub(crate) fn sections(rows: &[Row]) -> String {
         text += "|---|---|---|---|---|---|---|---|---|\n";
         for row in &rows {
             let [what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = row.cells();
-            let is_shown = |count: &&str| coverage::entries().all(|entry| count.split(' ').next() != Some(entry));
-            let checks = checks.split(", ").filter(is_shown).collect::<Vec<_>>().join(", ");
+            let checks = counts::abridged(&checks);
             let verdict = if row.verdict.status() == Some(Status::Pass) { verdict } else { format!("**{verdict}**") };
             let command = if row.command.is_empty() { command } else { format!("`{command}`") };
             let _ = writeln!(

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use gossip_harness::rng::fresh_seed;
+use gossip_harness::schedule::Nemesis;
 
-use crate::plan;
+use crate::suite::Suite;
 
 /// An argument, an environment variable or a folder that cannot be used. The exit code is 254.
 #[derive(Debug, thiserror::Error)]
@@ -26,21 +27,24 @@ pub(crate) enum Tier {
     CargoMutants,
     Soak,
     Fuzz,
+    Cost,
 }
 
 impl Tier {
     /// The tiers that run real nodes.
     pub(crate) const WITH_CLUSTER: [Tier; 2] = [Tier::Local, Tier::Jepsen];
 
-    pub(crate) const ALL: [Tier; 11] = [
-        Tier::Test,
-        Tier::Compatibility,
-        Tier::Simulation,
+    /// In the order in which they run. Those that are most likely to fail come first.
+    pub(crate) const ALL: [Tier; 12] = [
         Tier::Local,
-        Tier::Mutants,
-        Tier::Maelstrom,
+        Tier::Simulation,
+        Tier::Test,
         Tier::Jepsen,
+        Tier::Mutants,
         Tier::JepsenMutants,
+        Tier::Compatibility,
+        Tier::Maelstrom,
+        Tier::Cost,
         Tier::CargoMutants,
         Tier::Soak,
         Tier::Fuzz,
@@ -48,7 +52,7 @@ impl Tier {
 
     /// The tiers that a sign-off requires. The others are used only in the nightly run.
     pub(crate) fn of_signoff() -> impl Iterator<Item = Tier> {
-        Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak | Tier::Fuzz))
+        Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak | Tier::Fuzz | Tier::Cost))
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -64,6 +68,7 @@ impl Tier {
             Tier::CargoMutants => "cargo-mutants",
             Tier::Soak => "soak",
             Tier::Fuzz => "fuzz",
+            Tier::Cost => "cost",
         }
     }
 
@@ -95,27 +100,43 @@ impl Slice {
 #[command(args_override_self = true)]
 pub(crate) struct Selection {
     /// Only these workloads, in the tiers local and jepsen
-    #[arg(long, value_delimiter = ',', value_parser = |name: &str| one_of("workload", name, &plan::workloads()))]
+    #[arg(long, value_delimiter = ',', value_parser = parse_workload)]
     pub(crate) workload: Vec<String>,
     /// Only these nemeses, in the tiers local and jepsen
-    #[arg(long, value_delimiter = ',', value_parser = |name: &str| one_of("nemesis", name, &plan::nemeses()))]
+    #[arg(long, value_delimiter = ',', value_parser = parse_nemesis)]
     pub(crate) nemesis: Vec<String>,
-    /// Also run the pairs of workload and nemesis in Jepsen that otherwise only the local tier covers
+    /// Run every pair of workload and nemesis, not only those that the master seed selects
     #[arg(long)]
     pub(crate) full_matrix: bool,
     /// Only the K-th of N parts of the tier jepsen
     #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Slice::parse)]
     pub(crate) part: Slice,
+    /// Start nothing more after the first failure
+    #[arg(long)]
+    pub(crate) fail_fast: bool,
+    /// The results of an earlier night. The summary then says what is new
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) previous: Option<PathBuf>,
     /// The tiers to run
     #[arg(value_parser = Tier::parse)]
     pub(crate) tiers: Vec<Tier>,
 }
 
 impl Selection {
-    /// Whether only some workloads or nemeses are selected.
-    pub(crate) fn is_filtered(&self) -> bool {
-        !self.workload.is_empty() || !self.nemesis.is_empty()
+    /// Whether the plan has every pair. A pair that is named in full runs even if the master seed does not select it.
+    pub(crate) fn has_all_pairs(&self) -> bool {
+        self.full_matrix || (!self.workload.is_empty() && !self.nemesis.is_empty())
     }
+}
+
+fn parse_workload(name: &str) -> Result<String, String> {
+    one_of("workload", name, &Suite::jepsen().map_err(|error| format!("{error:#}"))?.workloads)
+}
+
+fn parse_nemesis(name: &str) -> Result<String, String> {
+    let mut nemeses = Suite::jepsen().map_err(|error| format!("{error:#}"))?.nemeses;
+    nemeses.push(Nemesis::Upgrade.name().into());
+    one_of("nemesis", name, &nemeses)
 }
 
 /// Accepts only a name from `valid`.
@@ -124,15 +145,27 @@ pub(crate) fn one_of(kind: &str, name: &str, valid: &[String]) -> Result<String,
     found.ok_or_else(|| format!("no {kind} is named {name}; valid: {}", valid.join(" ")))
 }
 
+/// A nightly run searches for new failures. A sign-off reaches the required coverage in as little time as possible.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Purpose {
+    Nightly,
+    Signoff,
+}
+
 /// Everything that determines one nightly run.
 #[derive(Debug)]
 pub(crate) struct Settings {
+    pub(crate) purpose: Purpose,
     pub(crate) selection: Selection,
     /// The master seed. It is kept as text, because the other seeds are derived from it exactly as it was typed.
     pub(crate) master_seed: String,
     pub(crate) simulation_seconds: u64,
+    /// Concurrent sweeps of the simulator.
+    pub(crate) simulation_jobs: u64,
     /// Seconds of load in a run of the matrix.
     pub(crate) time_limit: u64,
+    /// The same under Jepsen's main nemeses other than `combined`, which each repeat one kind of fault.
+    pub(crate) single_fault_limit: u64,
     /// Seconds of load in Jepsen's long runs. `None` skips those runs.
     pub(crate) long_limit: Option<u64>,
     /// Concurrent runs of the tiers local and mutants.
@@ -142,19 +175,23 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn read(selection: Selection, out: PathBuf, default_long_limit: u64) -> Result<Settings> {
+    pub(crate) fn read(selection: Selection, out: PathBuf, purpose: Purpose) -> Result<Settings> {
+        let is_signoff = purpose == Purpose::Signoff;
         let master_seed = seed("NIGHTLY_SEED");
         ensure!(
             master_seed.len() <= 18 && master_seed.bytes().all(|byte| byte.is_ascii_digit()),
             BadInput(format!("NIGHTLY_SEED={master_seed}: must be a whole number"))
         );
-        let long_limit = number("NIGHTLY_LONG_LIMIT", default_long_limit)?;
+        let long_limit = number("NIGHTLY_LONG_LIMIT", if is_signoff { 300 } else { 120 })?;
         let no_long_runs = std::env::var_os("NIGHTLY_LONG_LIMIT").is_some_and(|value| value.is_empty());
         Ok(Settings {
+            purpose,
             selection,
             master_seed,
-            simulation_seconds: number("NIGHTLY_SIM_SECONDS", 3600)?,
+            simulation_seconds: number("NIGHTLY_SIM_SECONDS", if is_signoff { 240 } else { 3600 })?,
+            simulation_jobs: number("NIGHTLY_SIM_JOBS", processors())?,
             time_limit: number("NIGHTLY_TIME_LIMIT", 30)?,
+            single_fault_limit: number("NIGHTLY_TIME_LIMIT", if is_signoff { 20 } else { 30 })?,
             long_limit: (!no_long_runs).then_some(long_limit),
             jobs: number("NIGHTLY_JOBS", default_jobs())?,
             out,
@@ -163,15 +200,23 @@ impl Settings {
 
     /// The durations, as they are recorded with the results.
     pub(crate) fn sizes(&self) -> String {
-        let Settings { simulation_seconds, time_limit, .. } = self;
+        let Settings { simulation_seconds, time_limit, single_fault_limit, .. } = self;
+        let shortest =
+            if single_fault_limit < time_limit { format!("{single_fault_limit} or ") } else { String::new() };
         let long_limit = self.long_limit.unwrap_or(0);
-        format!("simulation {simulation_seconds} s, each run {time_limit} s, each long Jepsen run {long_limit} s")
+        format!(
+            "simulation {simulation_seconds} s, each run {shortest}{time_limit} s, each long Jepsen run {long_limit} s"
+        )
     }
 }
 
 /// A local run mostly waits, so there is one more than there are processors. More than four would compete for the disk.
 fn default_jobs() -> u64 {
-    std::thread::available_parallelism().map_or(1, |count| (count.get() as u64 + 1).min(4))
+    (processors() + 1).min(4)
+}
+
+pub(crate) fn processors() -> u64 {
+    std::thread::available_parallelism().map_or(1, |count| count.get() as u64)
 }
 
 /// An environment variable's value, unless it is empty.

@@ -2,8 +2,9 @@
 
 mod document;
 mod gaps;
+mod guarantees;
+mod untested;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -12,8 +13,9 @@ use gossip_harness::result::Status;
 
 use self::document::Document;
 use crate::environment::{self, Checkout, Facts};
+use crate::results::Results;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{self, BadInput, Selection, Settings, Tier};
+use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::Record;
 use crate::{nightly, process};
 
@@ -55,10 +57,11 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
         rows.extend(its_rows);
         facts.0.extend(its_facts.0);
     }
-    gaps.extend(gaps::find(&rows));
+    gaps.extend(gaps::find(&rows)?);
+    let untested = untested::find(&rows)?;
 
     // Files are written only now, so that a rejected command leaves the previous document and its rows unchanged.
-    let document = Document { version: &version, rows: &rows, facts: &facts, gaps: &gaps };
+    let document = Document { version: &version, rows: &rows, facts: &facts, gaps: &gaps, untested: &untested };
     let file = format!("signoff-{version}.md");
     process::create_folder(&work)?;
     process::write(&work.join(rows::FILE), &rows::to_tsv(&rows))?;
@@ -72,14 +75,15 @@ fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<P
     if selection.tiers.is_empty() {
         selection.tiers = Tier::of_signoff().collect();
     }
-    let mut settings = Settings::read(selection, out, 300)?;
+    let mut settings = Settings::read(selection, out, Purpose::Signoff)?;
+    let previous = nightly::read_previous(&settings.selection)?;
     let record = if settings.out.exists() {
         let shown = settings.out.display().to_string();
         resume(&mut settings, commit).map_err(|error| BadInput(format!("{error:#}. To start again, remove {shown}")))?
     } else {
         Record::create(&settings)?
     };
-    nightly::run(record)?;
+    nightly::run(record, previous)?;
     Ok(settings.out)
 }
 
@@ -100,12 +104,7 @@ fn resume<'a>(settings: &'a mut Settings, commit: &str) -> Result<Record<'a>> {
 
 fn read_folder(folder: &Path, commit: &str) -> Result<(Vec<Row>, Facts), String> {
     let shown = folder.display();
-    let read = |name| {
-        fs::read_to_string(folder.join(name)).map_err(|error| format!("{shown}: no nightly results: {name}: {error}"))
-    };
-    let parse = |(line, number)| Row::parse(line).map_err(|error| format!("{shown}/{}:{number}: {error}", rows::FILE));
-    let rows = read(rows::FILE)?.lines().zip(1..).map(parse).collect::<Result<_, _>>()?;
-    let facts = Facts::parse(&read(environment::FILE)?);
+    let Results { rows, facts } = Results::read(folder)?;
     let tested = facts.get(environment::COMMIT).unwrap_or("unknown");
     if tested != commit {
         return Err(format!("{shown} has results of commit {tested}, but this is {commit}"));

@@ -4,10 +4,14 @@
 mod cargo_mutants;
 mod checks;
 mod cluster;
+mod cost;
 mod fuzz;
+mod jepsen;
+mod local;
 mod maelstrom;
 mod mutants;
 mod record;
+mod released;
 mod simulation;
 mod soak;
 
@@ -23,13 +27,14 @@ pub(crate) fn run(tier: Tier, record: &mut Record<'_>) -> Result<()> {
         Tier::Test => checks::test(record),
         Tier::Compatibility => checks::compatibility(record),
         Tier::Simulation => simulation::run(record),
-        Tier::Local => cluster::local(record),
+        Tier::Local => local::run(record),
         Tier::Mutants => mutants::local(record),
         Tier::CargoMutants => cargo_mutants::run(record),
+        Tier::Cost => cost::run(record),
         Tier::Soak => soak::run(record),
         Tier::Fuzz => fuzz::run(record),
         Tier::Maelstrom => maelstrom::run(record),
-        Tier::Jepsen => in_containers(tier, record, cluster::jepsen),
+        Tier::Jepsen => in_containers(tier, record, jepsen::run),
         Tier::JepsenMutants => in_containers(tier, record, mutants::jepsen),
     }
 }

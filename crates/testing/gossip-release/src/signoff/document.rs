@@ -1,14 +1,36 @@
 //! The sign-off document.
 
+use std::borrow::Borrow;
 use std::fmt;
+use std::time::Duration;
 
 use gossip_harness::coverage;
 use gossip_harness::result::Status;
 
+use super::guarantees;
+use crate::counts;
 use crate::environment::{self, Facts};
-use crate::plan;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
+
+const VALID: &str = "\
+**Valid** means that every required test ran at this commit and passed, and that every planted bug was caught. Required
+are `make test-all`, the compatibility checks, the simulator's three levels, Maelstrom, and runs on real nodes. Those
+must cover each workload under six nemeses in Jepsen, every other nemesis, TLS, an upgrade, long faults, each guarantee
+below, and the required RPCs, error reasons and rare events. A failed test or a missed bug makes the verdict INVALID.
+Anything missing or undecided makes it unknown.";
+
+const EVENTS: &str = "\
+These verdicts cover only the runs on real nodes that are listed here. An event is a call or an observation that could
+have violated the guarantee. Events count only from runs in which a nemesis injected faults and the guarantee passed,
+including the time between the faults and the recovery.";
+
+const OUTAGES: &str = "\
+An outage is a time without an acknowledged write. With a healthy majority, A1 allows 3 s, plus the time that slow disks,
+narrow links, several silent nodes and a starved machine cost.";
+
+/// The most planted bugs that the first page names for one guarantee.
+const NAMED_BUGS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Document<'a> {
@@ -18,6 +40,8 @@ pub(super) struct Document<'a> {
     pub(super) facts: &'a Facts,
     /// The required tests that were not run.
     pub(super) gaps: &'a [String],
+    /// The limits of these results.
+    pub(super) untested: &'a [String],
 }
 
 impl Document<'_> {
@@ -41,95 +65,117 @@ impl Document<'_> {
         }
     }
 
-    /// One line for each row that matches.
-    fn list(&self, matches: impl Fn(&Row) -> bool) -> Vec<String> {
-        let line = |row: &Row| {
-            let [what, nemesis, _, _, verdict, _, _, note, _] = row.cells();
-            let note = if row.note.is_empty() { String::new() } else { format!(" ({note})") };
-            format!("{verdict}: {}, {what}: {nemesis}{note}", row.tier.name())
-        };
-        self.rows.iter().filter(|row| matches(row)).map(line).collect()
-    }
-
-    /// Each run of a tier that has this count, with its value.
-    fn counts(&self, tier: Tier, name: &str) -> impl Iterator<Item = (u64, &Row)> {
-        let rows = self.rows.iter().filter(move |row| row.tier == tier);
-        rows.filter_map(move |row| Some((row.counts().find(|(of, _)| *of == name)?.1, row)))
-    }
-
-    fn longest_outage(&self) -> String {
-        let outages = Tier::WITH_CLUSTER.into_iter().flat_map(|tier| self.counts(tier, rows::OUTAGE_MS));
-        outages.max_by_key(|(ms, _)| *ms).map_or("not measured".into(), |(ms, row)| {
+    fn longest_outage(&self, count: &str) -> String {
+        rows::highest(count, self.rows).map_or("not measured".into(), |(ms, row)| {
             format!("{:.1} s: {}, {} under {}", ms as f64 / 1000.0, row.tier.name(), row.what, row.nemesis)
         })
     }
 
     fn runs(&self) -> String {
         let runs = self.rows.iter().filter(|row| Tier::WITH_CLUSTER.contains(&row.tier) && !row.seed.is_empty());
-        let repeats: usize = runs.clone().map(|row| row.note.matches(rows::REPEATED).count()).sum();
+        let repeats: usize = runs.clone().map(Row::repeats).sum();
         format!("{}, and {repeats} more to repeat an unknown verdict", runs.count())
     }
 
-    fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\n## Guarantees\n")?;
-        if self.status() == Status::Fail {
-            writeln!(f, "**These counts include failed checks.** The failures are listed under *Not valid*.\n")?;
-        }
-        writeln!(f, "| guarantee | checks, local tier | checks, Jepsen |\n|---|---|---|")?;
-        let totals = Tier::WITH_CLUSTER.map(|tier| rows::total_counts(tier, self.rows));
-        for (id, title) in plan::guarantees() {
-            let [local, jepsen] = totals.each_ref().map(|counts| counts.get(id).unwrap_or(&0));
-            writeln!(f, "| {id} {title} | {local} | {jepsen} |")?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Document<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn overview(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
         writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
         writeln!(f, "| version of the programs | {} |", env!("CARGO_PKG_VERSION"))?;
         for name in [environment::COMMIT, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
+        let seconds = Tier::ALL.into_iter().filter_map(|tier| self.facts.seconds(tier)).reduce(u64::saturating_add);
+        writeln!(f, "| running time | {} |", time(seconds))?;
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
-        writeln!(f, "| longest outage | {} |", self.longest_outage())?;
+        writeln!(f, "| longest outage with a healthy majority | {} |", self.longest_outage(counts::HEALTHY_OUTAGE_MS))?;
+        writeln!(f, "| longest outage | {} |", self.longest_outage(counts::OUTAGE_MS))?;
         let coverage = coverage::summary(&rows::total_counts(Tier::Local, self.rows));
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
-        writeln!(f, "\nAn outage includes any time without a healthy majority. A1 limits the time with one.")?;
-        for (title, lines) in [
-            ("Not valid", &self.list(|row| row.verdict.status().is_some_and(|status| status != Status::Pass))[..]),
-            ("Not run, so the result is at best unknown", self.gaps),
-            ("Repeated", &self.list(|row| row.note.contains(rows::REPEATED))),
-        ] {
-            if !lines.is_empty() {
-                writeln!(f, "\n## {title}\n\n- {}", lines.join("\n- "))?;
+        writeln!(f, "\n{VALID}\n\n{OUTAGES}")
+    }
+
+    fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n## Guarantees\n\n{EVENTS}\n")?;
+        writeln!(f, "| guarantee | verdict | events, local tier | events, Jepsen | planted bugs that it caught |")?;
+        writeln!(f, "|---|---|---|---|---|")?;
+        for guarantee in guarantees::all() {
+            let [local, jepsen] = Tier::WITH_CLUSTER.map(|tier| guarantee.events(tier, self.rows));
+            let bugs = guarantee.caught(self.rows);
+            let bugs = match bugs.len() {
+                0..=NAMED_BUGS => names(&bugs),
+                count => format!("{} and {} more", names(&bugs[..NAMED_BUGS]), count - NAMED_BUGS),
+            };
+            writeln!(f, "| {} | {} | {local} | {jepsen} | {bugs} |", guarantee.title, guarantee.verdict(self.rows))?;
+        }
+        Ok(())
+    }
+
+    fn faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n## Faults\n\n| tier | injected | substituted |\n|---|---|---|")?;
+        for tier in Tier::WITH_CLUSTER {
+            let fault = |(name, count): (String, u64)| Some(format!("{} {count}", name.strip_prefix(counts::FAULT)?));
+            let injected: Vec<String> = rows::total_counts(tier, self.rows).into_iter().filter_map(fault).collect();
+            let notes: Vec<&str> = self.rows.iter().filter(|row| row.tier == tier).flat_map(Row::substitutes).collect();
+            let with_runs = |note| format!("{note} (runs: {})", notes.iter().filter(|other| *other == note).count());
+            let substituted: Vec<String> = rows::distinct(&notes).into_iter().map(with_runs).collect();
+            writeln!(f, "| {} | {} | {} |", tier.name(), names(&injected), names(&substituted))?;
+        }
+        Ok(())
+    }
+
+    fn tiers(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n## Summary\n\n| tier | rows | running time |\n|---|---|---|")?;
+        for (tier, rows) in rows::by_tier(self.rows) {
+            writeln!(f, "| {} | {} | {} |", tier.name(), rows::tally(&rows), time(self.facts.seconds(tier)))?;
+        }
+        Ok(())
+    }
+
+    fn environment(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n## Environment\n\n| | |\n|---|---|")?;
+        let shown_above = [environment::COMMIT, environment::MASTER_SEED, environment::SECONDS_OF];
+        for name in rows::distinct(self.facts.0.iter().map(|(name, _)| name.as_str())) {
+            if !shown_above.iter().any(|shown| name.starts_with(shown)) {
+                writeln!(f, "| {name} | {} |", self.fact(name))?;
             }
         }
+        Ok(())
+    }
+}
+
+fn time(seconds: Option<u64>) -> String {
+    seconds
+        .map_or("not measured".into(), |seconds| humantime::format_duration(Duration::from_secs(seconds)).to_string())
+}
+
+fn names(items: &[impl Borrow<str>]) -> String {
+    if items.is_empty() { "none".into() } else { items.join(", ") }
+}
+
+impl fmt::Display for Document<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.overview(f)?;
+        f.write_str(&rows::problems(self.rows))?;
+        f.write_str(&rows::list("Not run, so the result is at best unknown", self.gaps))?;
         self.guarantees(f)?;
-        writeln!(f, "\n## Summary\n\n| tier | rows | seconds |\n|---|---|---|")?;
-        for (tier, rows) in rows::by_tier(self.rows) {
-            let seconds = rows.iter().filter_map(|row| row.seconds).fold(0, u64::saturating_add);
-            writeln!(f, "| {} | {} | {seconds} |", tier.name(), rows::tally(&rows))?;
-        }
-        writeln!(f, "\n## Environment\n\n| | |\n|---|---|")?;
-        let names = rows::distinct(self.facts.0.iter().map(|(name, _)| name.as_str()));
-        for name in names.into_iter().filter(|name| ![environment::COMMIT, environment::MASTER_SEED].contains(name)) {
-            writeln!(f, "| {name} | {} |", self.fact(name))?;
-        }
+        self.faults(f)?;
+        f.write_str(&rows::list("Not tested", self.untested))?;
+        self.tiers(f)?;
+        self.environment(f)?;
         // The release workflow truncates the release notes at this marker.
         writeln!(f, "\n<!-- rows -->\n")?;
         writeln!(
             f,
             "Each row below ends with the command that repeats it at this commit. Run it in the root of the checkout, with \
-             `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats all rows if you also set the sizes above, \
-             and add any tiers and filters that you selected.",
+             `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats a sign-off's rows, given the same \
+             sizes, tiers and filters. `tools/nightly` repeats those of a nightly run.",
             self.fact(environment::MASTER_SEED),
             self.version
         )?;
-        f.write_str(&rows::sections(self.rows))
+        f.write_str(&rows::sections(self.rows))?;
+        let caught = guarantees::all().map(|of| format!("{}: {}", of.title, names(&of.caught(self.rows))));
+        f.write_str(&rows::list("Planted bugs by guarantee", &caught.collect::<Vec<_>>()))
     }
 }

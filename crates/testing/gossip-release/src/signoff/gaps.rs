@@ -1,15 +1,20 @@
 //! Finds the tests that a sign-off requires but that have no result.
+//!
+//! The requirements do not depend on the master seed, so the results of several seeds can be merged.
 
+use anyhow::Result;
 use gossip_harness::coverage;
 use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
 
+use super::guarantees;
 use crate::plan::{self, Run};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
+use crate::suite::Suite;
 
 /// Returns one message for each missing test.
-pub(super) fn find(rows: &[Row]) -> Vec<String> {
+pub(super) fn find(rows: &[Row]) -> Result<Vec<String>> {
     let mut gaps = Vec::new();
     for tier in Tier::of_signoff() {
         let mut add = |text: String| gaps.push(format!("tier {}: {text}", tier.name()));
@@ -24,14 +29,14 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
             }
             continue;
         }
-        for (kind, names) in missing(tier, &ran).into_iter().filter(|(_, names)| !names.is_empty()) {
+        for (kind, names) in missing(tier, &ran)?.into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
         if Tier::WITH_CLUSTER.contains(&tier) {
             let counts = rows::total_counts(tier, ran);
             let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
-            let unchecked = plan::guarantees().map(|(id, _)| id).filter(is_zero).collect();
-            let mut lists: Vec<(&str, Vec<&str>)> = vec![("guarantees that no run checked", unchecked)];
+            let unchecked = guarantees::all().filter(|of| of.events(tier, rows) == 0).map(|of| of.id).collect();
+            let mut lists: Vec<(&str, Vec<&str>)> = vec![("guarantees that no run checked under faults", unchecked)];
             if tier == Tier::Local {
                 let unreached = Event::ALL.iter().map(|event| event.name()).filter(is_zero).collect();
                 lists.push(("rare events that no run reached", unreached));
@@ -42,33 +47,41 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
             }
         }
     }
-    gaps
+    Ok(gaps)
 }
 
 /// The names of the required runs without a row, by kind.
-fn missing(tier: Tier, rows: &[&Row]) -> Vec<(&'static str, Vec<String>)> {
+fn missing(tier: Tier, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>> {
     let named =
         |names: Vec<String>| names.into_iter().filter(|name| rows.iter().all(|row| row.what != *name)).collect();
     let runs = |runs: &[Run], name: fn(&Run) -> String| -> Vec<String> {
         runs.iter().filter(|run| !rows.iter().any(|row| covers(row, run))).map(name).collect()
     };
-    match tier {
-        Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak | Tier::Fuzz => Vec::new(),
+    Ok(match tier {
+        Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak | Tier::Fuzz | Tier::Cost => Vec::new(),
         Tier::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
         Tier::Simulation => vec![("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into()))],
         Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(Planted::label).collect()))],
-        Tier::JepsenMutants => vec![("planted bugs", named(plan::jepsen_mutants().map(Planted::label).collect()))],
+        Tier::JepsenMutants => {
+            vec![("planted bugs", named(mutants::OF_PROPERTIES.iter().map(Planted::label).collect()))]
+        }
         Tier::Local | Tier::Jepsen => {
             let long_runs = if tier == Tier::Jepsen { &plan::long_runs()[..] } else { &[] };
-            let pairs = if tier == Tier::Jepsen { plan::jepsen_matrix(1) } else { plan::matrix(&[], &[], 1) };
+            let Suite { workloads, mut nemeses } = plan::suite(tier)?;
+            nemeses.retain(|nemesis| rows.iter().all(|row| row.nemesis != *nemesis));
+            let mut pairs = Vec::new();
+            for &(nemesis, nodes) in plan::main_nemeses(tier) {
+                pairs.extend(workloads.iter().map(|workload| Run { nodes, ..Run::new(workload, &nemesis.name(), 1) }));
+            }
             let long_name = |run: &Run| format!("{} on {} nodes for {} s", pair_name(run), run.nodes, run.seconds);
             vec![
                 ("pairs of workload and nemesis", runs(&pairs, pair_name)),
+                ("nemeses", nemeses),
                 ("pairs under long load", runs(long_runs, long_name)),
-                ("tests of TLS and upgrade", runs(&plan::feature_runs(1), pair_name)),
+                ("tests of TLS, upgrade and long faults", runs(&plan::feature_runs(1), pair_name)),
             ]
         }
-    }
+    })
 }
 
 fn pair_name(run: &Run) -> String {
@@ -81,5 +94,6 @@ fn covers(row: &Row, run: &Run) -> bool {
     let seconds = words().skip_while(|word| *word != "--time-limit").nth(1).and_then(|word| word.parse().ok());
     (&row.what, &row.nemesis, row.nodes.parse()) == (&run.workload, &run.nemesis, Ok(run.nodes))
         && words().any(|word| word == "--tls") == run.tls
+        && words().any(|word| word == "--long-faults") == run.long_faults
         && seconds.is_some_and(|seconds: u64| seconds >= run.seconds)
 }

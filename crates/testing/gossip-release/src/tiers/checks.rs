@@ -10,7 +10,7 @@ use super::record::Record;
 use crate::plan;
 use crate::process;
 use crate::rows::{Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::{Purpose, Tier};
 
 /// The result file of `tools/test`.
 #[derive(Debug, Deserialize)]
@@ -40,15 +40,24 @@ pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
     // Do not run this through make, which uses the same exit code for every failure.
     let mut command = process::command("tools/test");
     command.args(["--all", "--result-file"]).arg(&file);
-    // The simulator must also find each planted bug without its stored seed.
-    command.env("SEARCH_SEEDS", "1");
+    let repeat = match record.settings.purpose {
+        Purpose::Nightly => {
+            // The simulator must also find each planted bug without its stored seed.
+            command.env("SEARCH_SEEDS", "1");
+            "SEARCH_SEEDS=1 make test-all"
+        }
+        Purpose::Signoff => {
+            command.env_remove("SEARCH_SEEDS");
+            "make test-all"
+        }
+    };
     let exit = process::run_logged(command, &record.new_path("test.log")?)?;
-    let rows = process::read_result(&file).map(|Steps { steps }| step_rows(&steps));
+    let rows = process::read_result(&file).map(|Steps { steps }| step_rows(&steps, repeat));
     record.add_result(Tier::Test, exit, "test.log", rows)
 }
 
 /// One row for the steps that ran, and one for each that was skipped.
-fn step_rows(steps: &[Step]) -> Vec<Row> {
+fn step_rows(steps: &[Step], command: &str) -> Vec<Row> {
     let with = |result| steps.iter().filter(move |step| step.result == result);
     let [passed, failed, skipped] =
         [StepResult::Passed, StepResult::Failed, StepResult::Skipped].map(|result| with(result).count());
@@ -59,10 +68,8 @@ fn step_rows(steps: &[Step]) -> Vec<Row> {
     };
     let failures: Vec<String> =
         with(StepResult::Failed).map(|step| format!("failed: {} ({})", step.name, step.detail)).collect();
-    let row = |what: &str, verdict, note: &str| Row {
-        command: "SEARCH_SEEDS=1 make test-all".into(),
-        ..Row::new(Tier::Test, what, verdict, note)
-    };
+    let row =
+        |what: &str, verdict, note: &str| Row { command: command.into(), ..Row::new(Tier::Test, what, verdict, note) };
     let total = Row {
         seconds: Some(steps.iter().map(|step| step.seconds).sum()),
         checks: format!("{passed} passed, {failed} failed, {skipped} skipped"),

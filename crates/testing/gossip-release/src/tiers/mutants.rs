@@ -4,10 +4,10 @@ use anyhow::Result;
 use gossip_harness::result::Status;
 
 use super::record::{Record, missing_runs};
-use crate::jepsen_mutants::{CONTROL, Search, Searcher, Searches};
-use crate::process;
-use crate::rows::{Row, Verdict};
-use crate::settings::Tier;
+use crate::jepsen_mutants::{CONTROL, KNOWN_SEED, PROPERTIES, Search, Searcher, Searches};
+use crate::rows::{self, Row, Verdict};
+use crate::settings::{self, Purpose, Tier};
+use crate::{counts, process};
 
 const LOCAL_OPTIONS: [&str; 4] = ["--time-limit", "15", "--tries", "6"];
 
@@ -22,8 +22,15 @@ pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
 }
 
 pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
-    let master_seed = &record.settings.master_seed;
-    let searcher = Searcher::new(master_seed.clone(), &[])?;
+    let (master_seed, names) = match record.settings.purpose {
+        Purpose::Nightly => (record.settings.master_seed.clone(), Vec::new()),
+        // The local tier plants all other bugs, in a fraction of the time.
+        Purpose::Signoff => {
+            let seed = settings::variable("JEPSEN_MUTANT_SEED").unwrap_or_else(|| KNOWN_SEED.into());
+            (seed, vec![PROPERTIES.to_owned()])
+        }
+    };
+    let searcher = Searcher::new(master_seed.clone(), &names)?;
     let searches = searcher.run()?;
     let repeat = format!("JEPSEN_MUTANT_SEED={master_seed} tools/jepsen-mutants");
     rows(Tier::JepsenMutants, &searches, &repeat).into_iter().try_for_each(|row| record.add(row))?;
@@ -41,13 +48,16 @@ fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
         };
         let prefix = if verdict == Verdict::Mutant(Status::Pass) { "caught by " } else { "" };
         let note = format!("{}: {prefix}{}", search.workload, search.describe().replace("**", ""));
+        // The description of a search without a verdict has its reasons already.
+        let earlier = if search.verdict == Status::Unknown { &[] } else { &search.unknown_runs[..] };
         Row {
+            checks: counts::failures(&search.violated, &search.failed_properties).join(", "),
             nemesis: search.nemesis.clone(),
             nodes: search.nodes.unwrap_or(3).to_string(),
             seed: search.seed.map(|seed| seed.to_string()).unwrap_or_default(),
             seconds: Some(search.seconds.round() as u64),
             command,
-            ..Row::new(tier, what, verdict, note)
+            ..Row::new(tier, what, verdict, rows::note(earlier, [note]))
         }
     };
     let finished = searches.mutants.iter().filter(|search| search.name != CONTROL).count();

@@ -9,9 +9,11 @@ use anyhow::{Context, Result, ensure};
 use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
+use crate::comparison;
 use crate::environment::{self, Facts};
-use crate::jepsen::{Clusters, Runner};
+use crate::pool::{self, Next};
 use crate::process::{self, Exit};
+use crate::results::Results;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Settings, Tier};
 
@@ -26,6 +28,18 @@ pub(crate) struct Record<'a> {
     /// The finished steps, each after the number of rows at its end.
     steps: Vec<(usize, String)>,
     finished: bool,
+    clock: Option<Clock>,
+    /// The summary's section on what is new since an earlier night.
+    comparison: String,
+}
+
+/// Measures the time of the running tier.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    tier: Tier,
+    started: Instant,
+    /// The seconds that the tier took before an interruption.
+    earlier: u64,
 }
 
 impl<'a> Record<'a> {
@@ -35,7 +49,15 @@ impl<'a> Record<'a> {
         facts.add(environment::SIZES, settings.sizes());
         facts.add("begun", environment::now());
         process::create_folder(&settings.out)?;
-        let record = Record { settings, facts, rows: Vec::new(), steps: Vec::new(), finished: false };
+        let mut record = Record {
+            settings,
+            facts,
+            rows: Vec::new(),
+            steps: Vec::new(),
+            finished: false,
+            clock: None,
+            comparison: String::new(),
+        };
         record.save()?;
         Ok(record)
     }
@@ -51,7 +73,20 @@ impl<'a> Record<'a> {
         facts.0.extend(Facts::of_this_machine()?.0);
         facts.0 = rows::distinct(facts.0);
         facts.add("resumed", environment::now());
-        Ok(Record { settings, facts, rows, steps, finished: false })
+        Ok(Record { settings, facts, rows, steps, finished: false, clock: None, comparison: String::new() })
+    }
+
+    pub(crate) fn start_clock(&mut self, tier: Tier) {
+        self.clock = Some(Clock { tier, started: Instant::now(), earlier: self.facts.seconds(tier).unwrap_or(0) });
+    }
+
+    /// Why no further step may start.
+    pub(crate) fn stop_reason(&self) -> Option<&'static str> {
+        if process::is_interrupted() {
+            return Some("interrupted by a signal");
+        }
+        let must_stop = self.settings.selection.fail_fast && rows::worst(&self.rows) == Status::Fail;
+        must_stop.then_some("--fail-fast stopped at the first failure")
     }
 
     fn has_finished(&self, step: &str) -> bool {
@@ -60,11 +95,12 @@ impl<'a> Record<'a> {
 
     /// Runs a step, unless it finished before an interruption. Steps may be nested.
     pub(crate) fn step(&mut self, name: &str, run: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        if self.has_finished(name) || process::is_interrupted() {
+        if self.has_finished(name) || self.stop_reason().is_some() {
             return Ok(());
         }
         run(self)?;
-        self.end_step(name)
+        // Its inner steps may not all have started.
+        if self.stop_reason().is_some() { self.save() } else { self.end_step(name) }
     }
 
     /// A step that ends after a signal may have been cut short, so it does not count as finished.
@@ -82,19 +118,22 @@ impl<'a> Record<'a> {
         run: impl Fn(&mut Self, T) -> Result<()>,
     ) -> Result<()> {
         let mut progress = self.remove_finished(&mut steps);
-        for (name, step) in steps.into_iter().take_while(|_| !process::is_interrupted()) {
+        for (name, step) in steps {
             self.step(&name, |record| run(record, step))?;
+            if self.stop_reason().is_some() {
+                break;
+            }
             progress.advance();
         }
         Ok(())
     }
 
-    /// Like [`Record::steps`], for steps that each need a cluster and give one row. They run concurrently.
-    pub(super) fn steps_on<T: Send>(
+    /// Like [`Record::steps`], for steps that each give one row. They run concurrently, one on each worker.
+    pub(super) fn steps_on<W: Send, T: Send>(
         &mut self,
-        clusters: &mut Clusters,
+        workers: &mut [W],
         mut steps: Vec<(String, T)>,
-        run: impl Fn(&mut Runner, T) -> Row + Sync,
+        run: impl Fn(&mut W, T) -> Row + Sync,
     ) -> Result<()> {
         let mut progress = self.remove_finished(&mut steps);
         let finish = |(name, row): (String, Row)| {
@@ -106,9 +145,9 @@ impl<'a> Record<'a> {
                 "{verdict:8} {what:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {note}"
             ));
             progress.advance();
-            Ok(())
+            Ok(if self.stop_reason().is_some() { Next::Stop } else { Next::Continue })
         };
-        clusters.run(steps, |runner, (name, step)| (name, run(runner, step)), finish)
+        pool::run(workers, steps, |worker, (name, step)| (name, run(worker, step)), finish)
     }
 
     fn remove_finished<T>(&self, steps: &mut Vec<(String, T)>) -> Progress {
@@ -123,9 +162,7 @@ impl<'a> Record<'a> {
 
     /// A path in the results folder, cleared of anything left by an earlier run.
     pub(super) fn new_path(&self, name: &str) -> Result<PathBuf> {
-        let path = std::path::absolute(self.settings.out.join(name))?;
-        process::remove(&path)?;
-        Ok(path)
+        process::new_path(&self.settings.out, name)
     }
 
     pub(crate) fn add(&mut self, row: Row) -> Result<()> {
@@ -151,7 +188,10 @@ impl<'a> Record<'a> {
         rows.into_iter().try_for_each(|row| self.add(row))
     }
 
-    pub(crate) fn finish(&mut self) -> Result<()> {
+    pub(crate) fn finish(&mut self, previous: Option<&Results>) -> Result<()> {
+        if let Some(previous) = previous {
+            self.comparison = comparison::section(previous, &self.rows, &self.facts);
+        }
         self.finished = true;
         self.save()
     }
@@ -167,10 +207,14 @@ impl<'a> Record<'a> {
     pub(crate) fn summary(&self) -> String {
         let result = Verdict::Test(self.status()).word();
         let seed = &self.settings.master_seed;
-        format!("# Nightly, master seed {seed}\n\nResult: **{result}**\n{}", rows::sections(&self.rows))
+        let heading = format!("# Nightly, master seed {seed}\n\nResult: **{result}**\n");
+        heading + &self.comparison + &rows::problems(&self.rows) + &rows::sections(&self.rows)
     }
 
-    fn save(&self) -> Result<()> {
+    fn save(&mut self) -> Result<()> {
+        if let Some(Clock { tier, started, earlier }) = self.clock {
+            self.facts.set_seconds(tier, earlier.saturating_add(started.elapsed().as_secs()));
+        }
         let out = &self.settings.out;
         process::write(&out.join(rows::FILE), &rows::to_tsv(&self.rows))?;
         let steps: String = self.steps.iter().map(|(count, name)| format!("{count}\t{name}\n")).collect();

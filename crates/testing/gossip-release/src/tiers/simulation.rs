@@ -6,9 +6,10 @@ use serde::Deserialize;
 
 use super::record::Record;
 use crate::plan;
-use crate::process;
+use crate::pool::{self, Next};
+use crate::process::{self, Exit};
 use crate::rows::{Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::{Settings, Tier};
 
 /// The result file of `gossip-sim sweep`.
 #[derive(Debug, Deserialize)]
@@ -29,23 +30,58 @@ struct Level {
     reasons: Vec<String>,
 }
 
-/// Each fault level has its own process and step, so a crash or an interruption does not lose the results of the others.
+/// One process that has swept a level.
+struct Job {
+    exit: Exit,
+    log: String,
+    levels: Result<Vec<Level>>,
+}
+
+/// Each fault level has its own processes and step, so a crash or an interruption does not lose the results of the
+/// others.
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
-    let settings = record.settings;
-    let seconds = (settings.simulation_seconds / plan::LEVELS.len() as u64).max(1);
     let steps = plan::LEVELS.map(|level| (format!("simulation-{level}"), level));
-    record.steps(steps.into(), |record, level| {
-        let seed = plan::seed_for(&settings.master_seed, ["simulation", level]);
-        let log = format!("simulation-{level}.log");
-        let file = record.new_path(&format!("simulation-{level}.json"))?;
-        let mut command = process::command("target/release/gossip-sim");
-        command.args(["sweep", "--levels", level, "--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
-        // Missing coverage means that the sweep was too short. That is an unknown verdict, not a violation.
-        command.arg("--any-coverage").env("SIM_RESULT_FILE", &file);
-        let exit = process::run_logged(command, &record.new_path(&log)?)?;
-        let rows = process::read_result(&file).map(|Sweep { levels }| levels.into_iter().map(row).collect());
-        record.add_result(Tier::Simulation, exit, &log, rows)
-    })
+    record.steps(steps.into(), run_level)
+}
+
+fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
+    let settings = record.settings;
+    let mut workers = vec![(); settings.simulation_jobs.try_into()?];
+    let numbers = (1..=settings.simulation_jobs).collect();
+    let mut jobs = Vec::new();
+    let finish = |job: Result<Job>| {
+        jobs.push(job?);
+        Ok(Next::Continue)
+    };
+    let all_started = pool::run(&mut workers, numbers, |(), number| sweep(settings, level, number), finish);
+    merge_coverage(&mut jobs);
+    for Job { exit, log, levels } in jobs {
+        record.add_result(Tier::Simulation, exit, &log, levels.map(|levels| levels.into_iter().map(row).collect()))?;
+    }
+    all_started
+}
+
+fn sweep(settings: &Settings, level: &str, number: u64) -> Result<Job> {
+    let name = if number == 1 { level.to_owned() } else { format!("{level}-{number}") };
+    let seed = plan::seed_for(&settings.master_seed, ["simulation", &name]);
+    let seconds = (settings.simulation_seconds / plan::LEVELS.len() as u64).max(1);
+    let log = format!("simulation-{name}.log");
+    let file = process::new_path(&settings.out, &format!("simulation-{name}.json"))?;
+    let mut command = process::command("target/release/gossip-sim");
+    command.args(["sweep", "--levels", level, "--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
+    // Missing coverage means that the sweep was too short. That is an unknown verdict, not a violation.
+    command.arg("--any-coverage").env("SIM_RESULT_FILE", &file);
+    let exit = process::run_quietly(command, &settings.out.join(&log))?;
+    Ok(Job { exit, log, levels: process::read_result(&file).map(|Sweep { levels }| levels) })
+}
+
+/// Leaves as unreached only what no job reached.
+fn merge_coverage(jobs: &mut [Job]) {
+    let levels: Vec<&mut Level> = jobs.iter_mut().flat_map(|job| &mut job.levels).flatten().collect();
+    let lists: Vec<Vec<String>> = levels.iter().map(|level| level.unreached.clone()).collect();
+    for level in levels {
+        level.unreached.retain(|name| lists.iter().all(|list| list.contains(name)));
+    }
 }
 
 fn row(Level { level, verdict, first_seed, seeds, applies, seconds, unreached, reasons }: Level) -> Row {

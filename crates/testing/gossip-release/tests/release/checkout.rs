@@ -24,12 +24,14 @@ impl Checkout {
         let checkout = Checkout { root: tempfile::tempdir().expect("a folder") };
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
         checkout.expect(0, &format!("cp -r '{0}/tools' '{0}/Makefile' . && mkdir -p target/release", source.display()));
-        for name in ["gossip-release", "gossip-sim", "gossip-verify", "gossipctl", "maelstrom_gossip"] {
+        for name in ["gossip-release", "gossip-sim", "gossip-verify", "maelstrom_gossip"] {
             symlink(program(name), checkout.path(&format!("target/release/{name}"))).expect("a link");
         }
         for name in ["cargo", "rustc", "java", "lein", "gnuplot", "docker"] {
             checkout.script(&format!("path/{name}"), "echo stub 1.0");
         }
+        // A wrapper, because the tiers compute this file's digest.
+        checkout.script("target/release/gossipctl", &format!("exec '{}' \"$@\"", program("gossipctl").display()));
         checkout.script("tools/build-released", "true");
         checkout.script("docker/doctor", "true");
         checkout.write("tracked", "");
@@ -74,6 +76,7 @@ impl Checkout {
             .envs([("PATH", &*path), ("NIGHTLY_SEED", "7"), ("NIGHTLY_OUT", "out"), ("JEPSEN_MUTANT_SEED", "7")])
             // Most tests depend on the order of the runs.
             .env("JEPSEN_CLUSTERS", "1")
+            .env("NIGHTLY_SIM_JOBS", "1")
             .stdin(Stdio::null())
             .output()
             .expect("bash runs");

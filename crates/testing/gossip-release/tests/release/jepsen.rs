@@ -9,7 +9,7 @@ use crate::jepsen_stub::{answer, calls, checkout, harness_failure, pass, prepare
 use crate::local::{CRASHES, DISK_FULL, real_result};
 
 const ONE_RUN: &str = "tools/nightly --workload crash-recovery --nemesis none jepsen";
-const THREE_RUNS: &str = "tools/nightly --workload crash-recovery --nemesis none,membership,combined jepsen";
+const THREE_RUNS: &str = "tools/nightly --workload crash-recovery --nemesis none,membership,flaky-links jepsen";
 
 /// Checks the exit code of `tools/nightly` with one run, and the number of attempts.
 #[track_caller]
@@ -28,11 +28,11 @@ fn a_violation_is_not_hidden_by_other_runs() {
     prepare(&checkout, "crash-recovery.membership.", &[unknown("no fault | took\teffect", 2)]);
     assert_line(&checkout.expect(1, THREE_RUNS), "nightly: master seed 7, results in out");
     checkout.assert_row(
-        "jepsen|crash-recovery|none|3|1361063881|INVALID|#|S1 12|violated: L S2|jepsen/gossip-rs/bin/run test \
+        "jepsen|crash-recovery|none|3|1361063881|INVALID|#|S1 12, failed:L 1, failed:S2 1|violated: L S2|jepsen/gossip-rs/bin/run test \
          --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 --test-seed 1361063881 --planner 4",
     );
     checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|repeated after * (no fault / took effect); no fault / took effect|*");
-    checkout.assert_row("jepsen|crash-recovery|combined|3|*|valid|*");
+    checkout.assert_row("jepsen|crash-recovery|flaky-links|3|*|valid|*");
     assert_line(&checkout.read("out/summary.md"), "Result: **INVALID**");
     assert_eq!(checkout.read("out/jepsen/crash-recovery-none-3-30/report.txt"), "a report");
     assert_eq!(calls(&checkout, "crash-recovery"), 5);
@@ -95,7 +95,7 @@ fn a_run_that_hangs_times_out_and_the_next_one_runs() {
     prepare(&checkout, "crash-recovery.membership.", &["while kill -0 $$; do sleep 0.1; done".into()]);
     checkout.expect(2, &format!("JEPSEN_MARGIN=1 JEPSEN_GRACE=1 NIGHTLY_TIME_LIMIT=1 {THREE_RUNS}"));
     checkout.assert_row("*|membership|*|unknown|#|-|no result, the run did not finish within 2 s*");
-    checkout.assert_row("*|combined|*");
+    checkout.assert_row("*|flaky-links|*");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_signal_ends_nightly_and_keeps_earlier_verdicts() {
         let checkout = checkout();
         prepare(&checkout, "crash-recovery.none.", &[first]);
         prepare(&checkout, "crash-recovery.membership.", &[format!("kill -TERM $(<pid); {}", pass())]);
-        checkout.expect(code, "echo $$ >pid; exec tools/nightly --workload crash-recovery jepsen");
+        checkout.expect(code, &format!("echo $$ >pid; exec {THREE_RUNS}"));
         checkout.assert_row("jepsen|remaining tests|-|-|-|unknown|#|-|interrupted by a signal|*");
         assert!(!checkout.read("out/environment.tsv").contains("ended"));
     }
@@ -151,9 +151,9 @@ fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs
         assert_eq!(calls(&checkout, nemesis), workloads, "{nemesis}");
     }
     assert!(Nemesis::matrix().all(|nemesis| calls(&checkout, &format!("--nemesis {} ", nemesis.name())) >= 2));
-    assert_eq!(checkout.rows_in("out").len(), 6 * workloads + 2 * (nemeses - 6) + 2);
+    assert_eq!(checkout.rows_in("out").len(), 6 * workloads + 2 * (nemeses - 6) + 3);
     checkout.expect(0, "NIGHTLY_LONG_LIMIT= tools/nightly jepsen --full-matrix");
-    assert_eq!(checkout.rows_in("out").len(), workloads * nemeses + 2);
+    assert_eq!(checkout.rows_in("out").len(), workloads * nemeses + 3);
 }
 
 #[test]
@@ -176,6 +176,7 @@ fn bad_arguments_exit_with_254_and_a_failed_build_with_255() {
         ("tools/nightly jepzen", "no such tier"),
         ("tools/nightly --workload three jepsen", "no workload is named three; valid: "),
         ("tools/nightly --nemesis '' jepsen", "no nemesis is named"),
+        ("tools/nightly --previous nowhere", "--previous nowhere: no nightly results"),
         ("tools/nightly --part 4/3 jepsen", "must be K/N"),
         ("NIGHTLY_SIM_SECONDS=0 tools/nightly simulation", "NIGHTLY_SIM_SECONDS=0: must be"),
         ("NIGHTLY_SEED=-1 tools/nightly simulation", "NIGHTLY_SEED=-1: must be"),
@@ -301,4 +302,10 @@ fn the_bug_of_a_property_must_fail_its_row_in_the_default_run_within_three_seeds
     prepare(&checkout, &run("scan-drops-last-finding"), &[violation(&["S9"])]);
     checkout.expect(1, "rm calls; tools/jepsen-mutants secrets:scan-drops-last-finding");
     assert_eq!(calls(&checkout, "--mutant"), 3);
+}
+
+#[test]
+fn a_program_that_changes_during_the_run_is_unknown() {
+    let checkout = one_run(&[format!("echo new >target/release/gossip-worker; {}", pass())], 2, 1);
+    checkout.assert_row("*|the programs in target/release changed during the runs|*");
 }

@@ -5,7 +5,7 @@ use gossip_harness::result::{RunResult, Status};
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{answer, calls, checkout, pass, prepare, result, unknown, violation};
 
-const THREE_RUNS: &str = "--workload crash-recovery --nemesis none,membership,combined jepsen";
+const THREE_RUNS: &str = "--workload crash-recovery --nemesis none,membership,flaky-links jepsen";
 
 /// The cluster of each JVM that was started.
 fn batches(checkout: &Checkout) -> Vec<String> {
@@ -39,7 +39,7 @@ fn concurrent_runs_keep_their_own_verdicts_logs_and_folders() {
             [format!("log of {nemesis}")]
         );
     }
-    checkout.assert_row("jepsen|crash-recovery|combined|3|*|valid|*");
+    checkout.assert_row("jepsen|crash-recovery|flaky-links|3|*|valid|*");
     let mut clusters = batches(&checkout);
     clusters.sort();
     assert_eq!(clusters, ["1", "2"]);
@@ -89,7 +89,7 @@ fn a_sign_off_resumes_only_the_run_that_was_overtaken_and_interrupted() {
     let signoff = format!("env JEPSEN_CLUSTERS=2 JEPSEN_MARGIN=60 tools/signoff 1 {THREE_RUNS}");
     checkout.expect(137, &format!("(echo $BASHPID >pid; exec {signoff}); exit $?"));
     checkout.expect(1, &signoff);
-    assert_eq!(["none", "membership", "combined"].map(|nemesis| calls(&checkout, nemesis)), [2, 1, 1]);
+    assert_eq!(["none", "membership", "flaky-links"].map(|nemesis| calls(&checkout, nemesis)), [2, 1, 1]);
     assert_line(&checkout.read("target/signoff/1/rows.tsv"), "jepsen\tcrash-recovery\tmembership\t*\tINVALID\t*");
     assert_eq!(checkout.rows_in("target/signoff/1").len(), 3);
 }

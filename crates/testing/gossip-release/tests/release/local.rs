@@ -69,21 +69,20 @@ fn the_local_tier_has_the_verdict_of_each_run() {
 
 #[test]
 #[ignore = "slow"]
-fn the_local_tier_includes_tls_and_an_upgrade() {
+fn the_local_tier_includes_tls_an_upgrade_and_long_faults() {
     let checkout = checkout(CRASHES);
-    wrap_verify(&checkout, "[[ $* == *--nemesis* ]] || set -- \"$@\" --nemesis none");
-    checkout.expect(1, "tools/signoff 1 local");
+    checkout.expect(1, "tools/signoff 1 local --workload full-lifecycle,asymmetric-partition");
     let rows = checkout.rows_in("target/signoff/1").join("\n");
     assert_line(&rows, "local|full-lifecycle|combined|3|* --tls*");
     assert_line(&rows, "local|full-lifecycle|upgrade|3|*|INVALID|* --old-bin target/released/gossip-worker*");
     let document = checkout.read("signoff-1.md");
-    assert!(!document.contains("tests of TLS and upgrade"), "{document}");
-    assert!(!document.contains("crash-recovery none,"), "{document}");
-    assert_line(&document, "- tier local: * pairs of workload and nemesis without a run: *full-lifecycle combined*");
+    assert!(!document.contains("tests of TLS"), "{document}");
+    assert!(!document.contains("full-lifecycle combined"), "{document}");
+    assert_line(&document, "- tier local: * pairs of workload and nemesis without a run: *lock combined*");
 
     checkout.script("tools/build-released", "exit 101");
-    checkout.expect(1, "tools/nightly local");
-    checkout.assert_row("local|full-lifecycle|upgrade|-|-|unknown|#|-|the last release was not built, exit 101*");
+    checkout.expect(2, "tools/nightly local --nemesis upgrade");
+    checkout.assert_row("local|full-lifecycle|upgrade|3|-|unknown|#|-|the last release was not built, exit 101*");
 }
 
 #[test]
@@ -103,14 +102,14 @@ fn the_result_of_an_earlier_nightly_is_not_used_again() {
     checkout.expect(1, &format!("tools/nightly {PAIR} local"));
     wrap_verify(&checkout, "exit 0");
     checkout.expect(2, &format!("tools/nightly {PAIR} local"));
-    checkout.assert_row("local|entire tier|-|-|-|unknown|#|-|exit 0, no result in *");
+    checkout.assert_row("local|crash-recovery|none|3|-|unknown|#|-|no result, exit 0; *");
 }
 
 #[test]
 fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
     // Only the first bug is expected to make a node exit.
     for (node, bug, code, rest) in [
-        (CRASHES, "restart-drops-tail", 0, "caught|#|-|crash-recovery: caught by node"),
+        (CRASHES, "restart-drops-tail", 0, "caught|#|failed:node 1|crash-recovery: caught by node"),
         (CRASHES, "fence-unchecked", 1, "MISSED|#|-|lease-exclusivity: missed"),
         (DISK_FULL, "fence-unchecked", 2, "unproven|#|-|lease-exclusivity: unproven: *"),
     ] {

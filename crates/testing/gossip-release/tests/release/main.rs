@@ -5,12 +5,15 @@
 
 mod cargo_mutants;
 mod checkout;
+mod comparison;
+mod cost;
 mod fuzz;
 mod jepsen;
 mod jepsen_clusters;
 mod jepsen_stub;
 mod local;
 mod maelstrom;
+mod plan;
 mod signoff;
 mod simulation;
 mod soak;

@@ -1,38 +1,46 @@
 //! Tests of the conditions for a valid sign-off.
 
+use gossip_check::report::MAIN_PROPERTIES;
 use gossip_harness::events::Event;
-use gossip_harness::workload::Kind;
+use gossip_harness::result::{RunResult, Status};
 use gossip_harness::{coverage, mutants};
 
 use crate::checkout::{Checkout, assert_line};
-use crate::jepsen_stub::{self, calls, pass, prepare, violation};
+use crate::jepsen_stub::{self, answer, calls, pass, prepare, result, unknown, violation};
+
+/// A run with faults in which every guarantee has seven events.
+fn thorough_run() -> RunResult {
+    let ids = MAIN_PROPERTIES.into_iter().chain("A1 A2 A3 A4 A5 S5 S6 S7 S8".split(' '));
+    RunResult {
+        passed_checks: ids.map(|id| (id.to_owned(), 7)).collect(),
+        faults: [("kill".into(), 3)].into(),
+        longest_outage_s: Some(2.5),
+        longest_healthy_outage_s: Some(0.5),
+        ..result(Status::Pass)
+    }
+}
+
+/// Stands for `gossip-verify test-all`, with the result in `local.json`.
+const VERIFY: &str = r#"printf '{"runs": [{"seed": 1, "verdict": "PASS", "why": "", "reproduction": "%s", "result": %s}]}' \
+    "$*" "$(<local.json)" >"${!#}""#;
 
 /// A checkout whose folder `all` has passing rows of every tier.
 ///
-/// The two Jepsen tiers come from `tools/nightly`. The other tiers would take hours, so their rows are written here.
+/// Those of the planned runs and of Jepsen's planted bugs come from a sign-off with stubs. The others are written here.
 fn passed() -> Checkout {
     let checkout = jepsen_stub::checkout();
-    for bug in mutants::ALL.iter().chain(mutants::OF_PROPERTIES) {
+    for bug in mutants::OF_PROPERTIES {
         let run = format!("{}.{}.{}", bug.workload.name(), bug.nemesis.name(), bug.name);
-        prepare(&checkout, &run, &[jepsen_stub::caught(bug)]);
+        prepare(&checkout, &run, &[unknown("starved", 2), jepsen_stub::caught(bug)]);
     }
-    checkout.expect(0, "NIGHTLY_OUT=all NIGHTLY_LONG_LIMIT=300 tools/nightly --full-matrix jepsen jepsen-mutants");
+    prepare(&checkout, "default", &[answer(&thorough_run(), 0)]);
+    checkout.write("local.json", &thorough_run().to_json().expect("JSON"));
+    checkout.script("target/release/gossip-verify", VERIFY);
+    checkout.expect(2, "JEPSEN_MUTANT_SEED= tools/signoff 0 local jepsen jepsen-mutants");
+    checkout.expect(0, "mv target/signoff/0/nightly all");
     let mut rows = checkout.read("all/rows.tsv");
-    rows +=
-        &rows.lines().filter_map(|row| Some(format!("local\t{}\n", row.strip_prefix("jepsen\t")?))).collect::<String>();
-    // The local tier has three nodes where it can.
-    for workload in Kind::ALL {
-        for nemesis in ["partition-random-halves", "partition-random-node", "combined"] {
-            let cells = "3\t1\tvalid\t1\tL 2, outage-ms 2500\t-\t--time-limit 30";
-            rows += &format!("local\t{}\t{nemesis}\t{cells}\n", workload.name());
-        }
-    }
     for event in Event::ALL {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
-    }
-    for tier in ["local", "jepsen"] {
-        let checks = "L 7, S2 1, S3 1, S4 1, S5 1, S6 1, S7 1, S8 1, S9 1, G1 1, G2 1, A1 1, A2 1, A3 1, A4 1, A5 1";
-        rows += &format!("{tier}\tcrash-recovery\tkill\t3\t1\tvalid\t1\t{checks}\t-\t-\n");
     }
     for entry in coverage::missing(&Default::default()) {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {entry} 2\t-\t-\n").repeat(2);
@@ -57,24 +65,28 @@ fn a_sign_off_with_every_run_is_valid() {
     let checkout = passed();
     checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
     let document = checkout.read("signoff-1.0.0.md");
-    let bugs = mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()).count() + mutants::OF_PROPERTIES.len();
+    let bugs = mutants::OF_PROPERTIES.len();
     for line in [
         "| verdict | **valid** |",
         concat!("| version of the programs | ", env!("CARGO_PKG_VERSION"), " |"),
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
         &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
-        "| longest outage | 2.5 s: local, * under combined |",
-        &format!("| L Linearizability | {} | 7 |", 6 * Kind::ALL.len() + 7),
+        "| longest outage | 2.5 s: * under * |",
+        "| longest outage with a healthy majority | 0.5 s: *",
+        "| Linearizability (L) | PASS | * | stale-read |",
+        "| Exactly-once commit (S9) | PASS | * | scan-resumes-one-key-late |",
+        "- caught: jepsen-mutants, fences:fence-unchecked: * (repeated after an unknown verdict (starved); *",
+        "- These tiers: cost, cargo-mutants, soak, fuzz.",
         "| java in control | openjdk 21.0 |",
-        "| test | 1 valid | 1 |",
+        "| test | 1 valid | not measured |",
         "| LockService/Lock | 4 | - |",
         "| STOPPING | 0 | not required: * |",
         "<!-- rows -->",
-        "| stale-read | * | caught | * | asymmetric-partition: caught by L | `JEPSEN_MUTANT_SEED=7 tools/jepsen-mutants stale-read` |",
+        "| linearizability:stale-read | * | caught | * | `JEPSEN_MUTANT_SEED=20261229 tools/jepsen-mutants *",
     ] {
         assert_line(&document, line);
     }
-    assert!(!document.contains("## Not"), "{document}");
+    assert!(!document.contains("## Not valid") && !document.contains("## Not run"), "{document}");
 
     checkout.expect(0, "cp -r all a && cp -r all b && sed -i '1~2d' a/rows.tsv && sed -i '2~2d' b/rows.tsv");
     checkout.expect(2, "tools/signoff 1.0.0 --from a");
@@ -94,26 +106,23 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
             2,
             "- tier local: RPCs and reasons that no run covered: RunService/WatchRun, NOT_OWNER",
         ),
-        (r"/^jepsen/s/L 7, //", 2, "- tier jepsen: guarantees that no run checked: L"),
-        (r"/^local/s/A2 1, A3 1/A2 0/", 2, "- tier local: guarantees that no run checked: A2, A3"),
+        (r"/^jepsen/s/passed:secrets 7, //", 2, "- tier jepsen: guarantees that no run checked under faults: secrets"),
+        (r"/^local/s/fault:kill 3, //", 2, "- tier local: guarantees that no run checked under faults: *"),
+        (r"/^jepsen/s/ --long-faults//", 2, "- tier jepsen: 1 tests of *: asymmetric-partition partition-asymmetric"),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
         (r"/^jepsen\tlock\tclock-skew\t/d", 2, "- tier jepsen: 1 pairs of * without a run: lock clock-skew"),
-        (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 2 pairs of *: * slow-disk, * slow-disk"),
-        (
-            r"/^local\tcrash-recovery\tpartition-ring\t5/d",
-            2,
-            "- tier local: 1 pairs of *: crash-recovery partition-ring",
-        ),
+        (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 1 nemeses without a run: slow-disk"),
+        (r"/^local\t.*\tpartition-ring\t5/d", 2, "- tier local: 1 nemeses without a run: partition-ring"),
         (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- tier local: 1 pairs of *: full-lifecycle combined"),
-        (r"/^jepsen\t.*--tls/d", 2, "- tier jepsen: 1 tests of TLS and upgrade *: full-lifecycle combined with TLS"),
-        (r"/^local\t.*upgrade/d", 2, "- tier local: 1 tests of TLS and upgrade *: full-lifecycle upgrade"),
+        (r"/^jepsen\t.*--tls/d", 2, "- tier jepsen: 1 tests of TLS*: full-lifecycle combined with TLS"),
+        (r"/^local\t.*upgrade/d", 2, "- tier local: 1 tests of TLS*: full-lifecycle upgrade"),
         (
             r"s/limit 300/limit 299/",
             2,
             "- tier jepsen: 1 pairs under long load *: full-lifecycle combined on 5 nodes for 300 s",
         ),
         (r"/^mutants\tscan-walks-by-names/d", 2, "- tier mutants: 1 planted bugs without a run: scan-walks-by-names"),
-        (r"/^jepsen-mutants\tstale-read/d", 2, "- tier jepsen-mutants: 1 planted bugs without a run: stale-read"),
+        (r"/^jepsen-mutants\tfences/d", 2, "- tier jepsen-mutants: 1 planted bugs without a run: fences:*"),
         (r"/^test/{p;s/make test/lint/;s/valid/skipped/}", 2, "- tier test: skipped lint, *"),
         (r"/^maelstrom/s/valid/skipped/", 2, "- tier maelstrom: skipped *"),
         (r"/^ended/d", 2, "- edited: nightly did not finish there"),
@@ -127,7 +136,6 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         let document = checkout.read("signoff-1.md");
         assert_line(&document, line);
         assert_line(&document, if code == 1 { "| verdict | **INVALID** |" } else { "| verdict | **unknown** |" });
-        assert_eq!(document.contains("These counts include failed checks"), code == 1, "{edit}");
     }
 }
 
@@ -182,7 +190,7 @@ fn a_refused_sign_off_changes_nothing() {
 
 #[test]
 fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
-    let signoff = "tools/signoff 1 --workload crash-recovery --nemesis none,membership,combined jepsen";
+    let signoff = "tools/signoff 1 --workload crash-recovery --nemesis none,membership,flaky-links jepsen";
     let document = |checkout: &Checkout| checkout.read("signoff-1.md");
     for (interruption, code, final_code) in [
         ("kill -KILL $(<pid)".to_owned(), 137, 2),
@@ -199,11 +207,33 @@ fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
         checkout.script("path/gnuplot", "echo gnuplot 99.1");
         let output = checkout.expect(final_code, &format!("NIGHTLY_SEED= {signoff}"));
         assert_line(&output, "step 2 of 3; this tier needs about 1m more");
-        assert_eq!(["none", "membership", "combined"].map(|nemesis| calls(&checkout, nemesis)), [1, 2, 1]);
+        assert_eq!(["none", "membership", "flaky-links"].map(|nemesis| calls(&checkout, nemesis)), [1, 2, 1]);
         assert_line(&document(&checkout), "| master seed | 7 |");
         assert_line(&document(&checkout), "| gnuplot | *; gnuplot 99.1 |");
         let failure = if final_code == 1 { ", 1 INVALID" } else { "" };
         assert_line(&document(&checkout), &format!("| jepsen | 3 valid{failure} |*"));
         assert!(!document(&checkout).contains("did not finish") && !document(&checkout).contains("interrupted"));
     }
+}
+
+#[test]
+fn a_guarantee_passes_only_with_events_under_faults_and_no_undecided_run() {
+    let checkout = jepsen_stub::checkout();
+    let thorough = answer(&RunResult { substitutes: ["packet loss".into()].into(), ..thorough_run() }, 0);
+    let failed = answer(&RunResult { failed_properties: vec!["fences".into()], ..result(Status::Fail) }, 1);
+    for (without_faults, with_faults, code, cells) in [
+        (&thorough, &pass(), 2, "**not checked** | 0 | 0"),
+        (&unknown("starved", 2), &thorough, 2, "**UNKNOWN** | 0 | 7"),
+        (&failed, &thorough, 1, "**FAIL** | 0 | 7"),
+        (&thorough, &thorough, 2, "PASS | 0 | 7"),
+    ] {
+        prepare(&checkout, "lock.none.", std::slice::from_ref(without_faults));
+        prepare(&checkout, "lock.combined.", std::slice::from_ref(with_faults));
+        checkout.expect(code, "rm -rf target/signoff; tools/signoff 1 jepsen --workload lock --nemesis none,combined");
+        assert_line(&checkout.read("signoff-1.md"), &format!("| Fences and exclusivity (S1, S2) | {cells} | none |"));
+    }
+    let document = checkout.read("signoff-1.md");
+    assert_line(&document, "| jepsen | kill 6 | packet loss (runs: 2) |");
+    let digest = checkout.expect(0, "sha256sum target/release/gossipctl");
+    assert_line(&document, &format!("| SHA-256 of gossipctl | {digest:.64} |"));
 }

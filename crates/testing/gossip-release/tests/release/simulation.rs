@@ -66,3 +66,16 @@ fn a_resumed_sign_off_repeats_only_the_unfinished_levels() {
     assert_eq!(checkout.read("levels"), "1\n2\n2\n3\n");
     assert_eq!(checkout.rows_in("target/signoff/1").len(), 3);
 }
+
+#[test]
+fn concurrent_sweeps_have_their_own_seeds_and_share_their_coverage() {
+    let checkout = Checkout::new();
+    let level = r#"{"level": "%s", "verdict": "PASS", "first_seed": %s, "seeds": 1, "applies": 1, "seconds": 1,
+        "unreached": ["%s"], "reasons": []}"#;
+    for (unreached, code) in [("only-$5", 0), ("everywhere", 2)] {
+        let script = format!(r#"printf '{{"levels": [{level}]}}' $3 $5 {unreached} >$SIM_RESULT_FILE"#);
+        checkout.script("target/release/gossip-sim", &script);
+        checkout.expect(code, "NIGHTLY_SIM_JOBS=2 tools/nightly simulation");
+        assert_eq!(checkout.rows_in("out").len(), 6);
+    }
+}

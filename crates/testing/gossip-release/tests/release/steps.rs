@@ -143,3 +143,11 @@ fn the_compatibility_tier_has_the_verdict_of_each_check() {
     checkout.write("crates/gossip-client/src/lib.rs", "");
     assert!(checkout.expect(100, "tools/lint api").contains("no longer exports"));
 }
+
+#[test]
+fn only_the_nightly_searches_for_new_seeds() {
+    let checkout = with_steps(r#"step search test -z "${SEARCH_SEEDS-}""#);
+    checkout.expect(1, "tools/nightly test");
+    checkout.expect(2, "tools/signoff 1 test");
+    assert!(checkout.read("signoff-1.md").contains("| test | 1 valid |"));
+}

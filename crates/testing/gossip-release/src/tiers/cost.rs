@@ -1,0 +1,51 @@
+//! The tier `cost`: counts the work of the nodes, and compares it with the last release.
+
+use anyhow::Result;
+use gossip_harness::result::Status;
+use serde::Deserialize;
+
+use super::record::Record;
+use super::released;
+use crate::rows::{Row, Verdict};
+use crate::settings::Tier;
+use crate::{counts, plan, process};
+
+const LOG: &str = "cost.log";
+const OPTIONS: [&str; 4] = ["--only", "cost", "--last-release", plan::RELEASED_WORKER];
+/// The limit of `gossip-bench`, whose exit code does not say which count exceeded it.
+const MAX_RATIO: f64 = 1.05;
+
+/// An element of the result file.
+#[derive(Debug, Deserialize)]
+struct Cost {
+    name: String,
+    value: f64,
+    last_release: f64,
+}
+
+pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
+    if process::output(process::command("valgrind").arg("--version")).is_none() {
+        return record.add(Row::new(Tier::Cost, "", Verdict::Skipped, "valgrind is not installed"));
+    }
+    released::build(record)?;
+    let file = record.new_path("cost.json")?;
+    let mut command = process::command("target/release/gossip-bench");
+    command.args(OPTIONS).arg("--cost-json").arg(&file);
+    let exit = process::run_logged(command, &record.new_path(LOG)?)?;
+    let rows = process::read_result(&file).map(|costs: Vec<Cost>| costs.into_iter().map(row).collect());
+    record.add_result(Tier::Cost, exit, LOG, rows)
+}
+
+fn row(Cost { name, value, last_release }: Cost) -> Row {
+    let row = if value > last_release * MAX_RATIO {
+        let note = format!("{:.1} % above the last release", (value / last_release - 1.0) * 100.0);
+        Row::new(Tier::Cost, &name, Verdict::Test(Status::Fail), note)
+    } else {
+        Row::new(Tier::Cost, &name, Verdict::Test(Status::Pass), "")
+    };
+    Row {
+        checks: format!("{} {value}, last-release {last_release}", counts::COST),
+        command: format!("gossip-bench {}", OPTIONS.join(" ")),
+        ..row
+    }
+}

@@ -1,0 +1,39 @@
+//! The tier `jepsen`: the planned runs, on clusters of containers.
+
+use std::path::Path;
+
+use anyhow::Result;
+use gossip_harness::schedule::Planner;
+
+use super::cluster;
+use super::record::Record;
+use crate::jepsen::{PROGRAM, ROOT, Runner};
+use crate::plan::{self, Run};
+use crate::process;
+use crate::rows::{self, Row, Verdict};
+use crate::settings::Tier;
+
+pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
+    let settings = record.settings;
+    let mut clusters = Runner::for_each_cluster()?;
+    let out = settings.out.join("jepsen");
+    process::create_folder(&out)?;
+    cluster::run_plan(Tier::Jepsen, record, &mut clusters, |runner, run| {
+        execute(runner, &out, &settings.master_seed, run)
+    })
+}
+
+fn execute(runner: &mut Runner, out: &Path, master_seed: &str, run: &Run) -> Row {
+    let key = run.key();
+    let seed = plan::seed_for(master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
+    let mut options = run.options(ROOT);
+    options.extend(["--test-seed".into(), seed.to_string(), "--planner".into(), Planner::NEWEST.to_string()]);
+    let outcome = runner.run(out, &key.join("-"), run.seconds, &options);
+    let note = rows::note(&outcome.earlier, outcome.notes);
+    let row = Row {
+        seed: seed.to_string(),
+        command: format!("{PROGRAM} test {}", options.join(" ")),
+        ..Row::new(Tier::Jepsen, &run.workload, Verdict::Test(outcome.status), note)
+    };
+    row.with_result(outcome.result.as_ref())
+}

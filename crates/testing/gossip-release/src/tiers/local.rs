@@ -1,0 +1,80 @@
+//! The tier `local`: the planned runs, on processes of this machine.
+
+use anyhow::Result;
+use gossip_harness::result::{RunResult, Status};
+use gossip_harness::schedule::Planner;
+use serde::Deserialize;
+
+use super::cluster;
+use super::record::Record;
+use crate::plan::Run;
+use crate::process;
+use crate::rows::{self, Row, Verdict};
+use crate::settings::{Settings, Tier};
+
+/// The result file of `gossip-verify test-all` for one pair. That command derives the run's seed from the master seed.
+#[derive(Debug, Deserialize)]
+struct Summary {
+    runs: [SummaryRun; 1],
+}
+
+#[derive(Debug, Deserialize)]
+struct SummaryRun {
+    seed: u64,
+    verdict: Status,
+    why: String,
+    reproduction: String,
+    /// Missing if the harness could not complete the run.
+    result: Option<RunResult>,
+}
+
+struct Attempt {
+    row: Row,
+    /// The result and the exit code agree that the verdict is unknown.
+    is_repeatable: bool,
+}
+
+pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
+    let settings = record.settings;
+    let mut workers = vec![(); settings.jobs.try_into()?];
+    cluster::run_plan(Tier::Local, record, &mut workers, |(), run| try_repeatedly(settings, run))
+}
+
+/// Returns the row of the last attempt, whose note lists the earlier ones.
+fn try_repeatedly(settings: &Settings, run: &Run) -> Row {
+    let mut earlier = Vec::new();
+    loop {
+        let suffix = if earlier.is_empty() { String::new() } else { format!("-attempt-{}", earlier.len() + 1) };
+        let name = format!("local-{}{suffix}", run.key().join("-"));
+        let Attempt { row, is_repeatable } = try_once(settings, run, &name).unwrap_or_else(|error| Attempt {
+            row: Row::unknown(Tier::Local, &run.workload, format!("{error:#}")),
+            is_repeatable: false,
+        });
+        if !is_repeatable || earlier.len() == rows::MAX_REPEATS || process::is_interrupted() {
+            return Row { note: rows::note(&earlier, [row.note]), ..row };
+        }
+        earlier.push(row.note);
+    }
+}
+
+fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
+    let Settings { master_seed, out, .. } = settings;
+    let file = process::new_path(out, &format!("{name}.json"))?;
+    let mut command = process::command("target/release/gossip-verify");
+    command.args(["test-all", "--test-seed", master_seed, "--planner", &Planner::NEWEST.to_string()]);
+    command.args(run.options("")).arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
+    let exit = process::run_quietly(command, &out.join(format!("{name}.log")))?;
+
+    let row =
+        |status: Status, note| Row::new(Tier::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
+    let Ok(Summary { runs: [ended] }) = process::read_result(&file) else {
+        let row = row(Status::Unknown, format!("no result, {exit}; see {name}.log"));
+        return Ok(Attempt { row, is_repeatable: false });
+    };
+    let status = ended.verdict.max(ended.result.as_ref().map_or(Status::Unknown, |result| result.verdict));
+    let mismatch = (exit.status() != status).then(|| format!("{exit} does not match the result"));
+    let is_repeatable = status == Status::Unknown && mismatch.is_none();
+    let note = rows::note(&[], [ended.why].into_iter().chain(mismatch));
+    let row = Row { seed: ended.seed.to_string(), command: ended.reproduction, ..row(status, note) };
+    Ok(Attempt { row: row.with_result(ended.result.as_ref()), is_repeatable })
+}

@@ -1,0 +1,63 @@
+//! Tests of which runs a master seed and a selection give.
+
+use std::collections::BTreeSet;
+
+use crate::checkout::assert_line;
+use crate::jepsen_stub::{calls, checkout, prepare, violation};
+
+#[test]
+#[ignore = "slow"]
+fn a_slice_only_filters_the_plan() {
+    let checkout = checkout();
+    checkout.expect(0, "NIGHTLY_OUT=whole tools/nightly jepsen");
+    checkout.expect(0, "head -n 1 calls | grep combined && grep -e --long-faults calls");
+    for (options, cells) in [
+        ("--workload lock", "|lock|"),
+        ("--nemesis membership", "|membership|"),
+        ("--workload full-lifecycle --nemesis combined", "|full-lifecycle|combined|"),
+    ] {
+        checkout.expect(0, &format!("tools/nightly jepsen {options}"));
+        let mut expected = checkout.rows_in("whole");
+        expected.retain(|row| row.contains(cells));
+        assert_eq!(checkout.rows_in("out"), expected);
+    }
+}
+
+#[test]
+fn pairs_rotate_with_the_master_seed() {
+    let checkout = checkout();
+    let workloads = |seed| {
+        checkout.expect(0, &format!("NIGHTLY_SEED={seed} tools/nightly jepsen --nemesis membership"));
+        checkout.expect(0, "cut -f 2 out/rows.tsv")
+    };
+    assert_eq!(BTreeSet::from([1, 2, 1].map(workloads)).len(), 2);
+}
+
+#[test]
+fn workloads_and_nemeses_in_clojure_alone_are_run_and_required() {
+    let checkout = checkout();
+    for file in ["workload/car_park.clj", "workload/car_park_test.clj", "nemesis/custom/deep_freeze.clj"] {
+        checkout.write(&format!("jepsen/gossip-rs/src/gossip_rs/{file}"), "");
+    }
+    checkout.expect(254, "tools/nightly --workload car-park-test");
+    checkout.expect(2, "tools/nightly local --workload car-park");
+    checkout.expect(0, "tools/nightly jepsen --nemesis deep-freeze");
+    assert_eq!(calls(&checkout, "deep-freeze"), 2);
+    checkout.expect(2, "tools/signoff 1 jepsen --workload car-park --nemesis none");
+    assert_line(&checkout.read("signoff-1.md"), "- tier jepsen: * without a run: *car-park combined");
+    assert_line(&checkout.read("signoff-1.md"), "- tier jepsen: * nemeses without a run: *deep-freeze");
+}
+
+#[test]
+fn fail_fast_starts_nothing_after_a_failure_and_the_sign_off_can_resume() {
+    let checkout = checkout();
+    checkout.script("tools/lint", "echo lint >>calls");
+    prepare(&checkout, "lock.combined.", &[violation(&["S1"])]);
+    let signoff = "tools/signoff 1 --workload lock --nemesis none,combined jepsen compatibility";
+    let started = || ["combined", "none", "lint"].map(|text| calls(&checkout, text));
+    checkout.expect(1, &format!("{signoff} --fail-fast"));
+    assert_eq!(started(), [1, 0, 0]);
+    assert_line(&checkout.read("signoff-1.md"), "- unknown: * (--fail-fast stopped at the first failure)");
+    checkout.expect(1, signoff);
+    assert_eq!(started(), [1, 1, 2]);
+}
