@@ -78,6 +78,7 @@ jobs:
       matrix:
         include:
           - { name: cargo-mutants, minutes: 360, install: cargo-mutants }
+          - { name: cost, minutes: 120, install: valgrind }
           - { name: soak, minutes: 120 }
           - { name: fuzz, minutes: 120 }
     env:
@@ -85,6 +86,9 @@ jobs:
       NIGHTLY_OUT: target/nightly/${{ matrix.name }}
     steps:
       - uses: actions/checkout@v7
+        with:
+          # The tier cost builds the last release.
+          fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
       - if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
@@ -95,11 +99,30 @@ jobs:
           path: target/mutation-history.json
           key: mutation-history-${{ github.run_id }}
           restore-keys: mutation-history-
-      - run: make nightly ARGS=${{ matrix.name }}
+      - name: Fetch the last scheduled night's results
+        uses: actions/cache/restore@v6
+        with:
+          path: previous-night
+          key: night-${{ matrix.name }}-${{ github.run_id }}
+          restore-keys: night-${{ matrix.name }}-
+      - run: make nightly ARGS="${{ matrix.name }} ${{ hashFiles('previous-night/rows.tsv') && '--previous previous-night' }}"
+      - name: Show the summary
+        if: always()
+        run: cat "$NIGHTLY_OUT/summary.md" >> "$GITHUB_STEP_SUMMARY" || true
+      - id: tables
+        name: Keep the tables for the next night
+        if: ${{ !cancelled() && github.event_name == 'schedule' }}
+        run: mkdir -p previous-night && cp "$NIGHTLY_OUT"/{rows,environment}.tsv previous-night
+      - if: ${{ !cancelled() && steps.tables.outcome == 'success' }}
+        uses: actions/cache/save@v6
+        with:
+          path: previous-night
+          key: night-${{ matrix.name }}-${{ github.run_id }}
       - if: always()
         uses: actions/upload-artifact@v7
         with:
           name: extra-${{ matrix.name }}
+          retention-days: 14
           path: ${{ env.NIGHTLY_OUT }}
           if-no-files-found: error
 
@@ -120,7 +143,7 @@ jobs:
             install: lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3 wasm
           - { name: compatibility, args: compatibility, minutes: 60, install: cargo-semver-checks }
           - { name: simulation, args: simulation, minutes: 120 }
-          - { name: local, args: local, minutes: 240, packaged: true }
+          - { name: local, args: local --full-matrix, minutes: 240, packaged: true }
           - { name: mutants, args: mutants, minutes: 120 }
           - { name: maelstrom, args: maelstrom, minutes: 120, install: maelstrom }
           - { name: jepsen-1-of-6, args: jepsen --part 1/6, minutes: 150, packaged: true }
@@ -155,20 +178,36 @@ jobs:
         with:
           name: ${{ inputs.packages }}
           path: target/packages
+      - name: Fetch the last scheduled night's results
+        uses: actions/cache/restore@v6
+        with:
+          path: previous-night
+          key: night-${{ matrix.name }}-${{ github.run_id }}
+          restore-keys: night-${{ matrix.name }}-
       # The tier is named, so a skipped step fails the job.
       - name: Run the tier on the packaged binaries
         if: inputs.packages && matrix.packaged
         run: tools/nightly-dist target/packages/gossip-rs-*-x86_64-linux.tar.gz ${{ matrix.args }}
       - name: Run the tier
         if: ${{ !(inputs.packages && matrix.packaged) }}
-        run: make nightly ARGS='${{ matrix.args }}'
+        run: make nightly ARGS="${{ matrix.args }} ${{ hashFiles('previous-night/rows.tsv') && '--previous previous-night' }}"
       - name: Show the summary
         if: always()
         run: cat "$NIGHTLY_OUT/summary.md" >> "$GITHUB_STEP_SUMMARY" || true
+      - id: tables
+        name: Keep the tables for the next night
+        if: ${{ !cancelled() && github.event_name == 'schedule' }}
+        run: mkdir -p previous-night && cp "$NIGHTLY_OUT"/{rows,environment}.tsv previous-night
+      - if: ${{ !cancelled() && steps.tables.outcome == 'success' }}
+        uses: actions/cache/save@v6
+        with:
+          path: previous-night
+          key: night-${{ matrix.name }}-${{ github.run_id }}
       - name: Keep the results
         if: always()
         uses: actions/upload-artifact@v7
         with:
           name: nightly-${{ matrix.name }}
+          retention-days: 14
           path: ${{ env.NIGHTLY_OUT }}
           if-no-files-found: error

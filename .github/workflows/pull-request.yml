@@ -100,6 +100,7 @@ jobs:
         if: failure()
         with:
           name: store-jepsen
+          retention-days: 7
           path: jepsen/gossip-rs/store
 
   sim:
@@ -127,6 +128,7 @@ jobs:
         if: always()
         with:
           name: store-maelstrom
+          retention-days: 7
           path: store/maelstrom
 
   verify:
@@ -150,4 +152,5 @@ jobs:
         if: always()
         with:
           name: store-${{ matrix.workload }}-${{ matrix.nemesis }}
+          retention-days: 7
           path: store

@@ -31,6 +31,7 @@ jobs:
       - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.architecture }}
+          retention-days: 30
           path: target/packages
           if-no-files-found: error
 
@@ -95,6 +96,7 @@ jobs:
         uses: actions/upload-artifact@v7
         with:
           name: signoff-${{ github.ref_name }}
+          retention-days: 30
           path: |
             signoff-*.md
             target/tiers
