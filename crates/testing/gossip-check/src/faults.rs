@@ -4,9 +4,7 @@
 
 pub(crate) mod spans;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::history::{Name, Op, Process, Value, name};
+use crate::history::{Name, Op, Value, name};
 
 /// The nemesis op that stops every fault.
 pub const HEAL: &str = "heal";
@@ -150,23 +148,6 @@ pub fn node_fault_periods(ops: &[Op]) -> Vec<std::ops::Range<i64>> {
     spans::spans(ops).iter().filter(|span| span.node.is_some()).map(|span| span.from..span.to).collect()
 }
 
-/// How many steps injected each kind of fault without an error, by its name in reports.
-pub fn injected(ops: &[Op]) -> BTreeMap<String, u64> {
-    let mut spans = spans::spans(ops);
-    spans.dedup_by_key(|span| span.op.index);
-    let mut counts = BTreeMap::new();
-    for span in spans.iter().filter(|span| !span.op.has_failed()) {
-        *counts.entry(span.title().to_owned()).or_default() += 1;
-    }
-    counts
-}
-
-/// The notes in which the nemesis says that it replaced a fault that the machine cannot inject.
-pub fn substitutes(ops: &[Op]) -> BTreeSet<String> {
-    let steps = ops.iter().filter(|op| op.process == Process::Nemesis);
-    steps.filter_map(|op| Some(op.ext.get("note")?.as_str()?.to_owned())).collect()
-}
-
 /// Whether an op with this `:f` starts a fault that has any of these effects.
 pub fn starts(f: &str, effects: &[Effect]) -> bool {
     Fault::started_by(f).is_some_and(|fault| fault.has(effects))
@@ -211,20 +192,6 @@ pub(crate) fn completes(before: &Op, op: &Op) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_step_counts_as_one_fault_unless_it_failed() {
-        let steps = [
-            r#"kill :value ["n1" "n2"] :step 0"#,
-            r#"kill :value ["n1" "n2"] :step 0 :note "replaced""#,
-            r#"pause :value ["n3"] :step 1"#,
-            r#"pause :value ["n3"] :step 1 :error [:no-effect ""]"#,
-        ];
-        let line = |(at, step)| format!("{{:process :nemesis :type :info :time {at} :index {at} :f :{step}}}\n");
-        let ops = crate::history::read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap();
-        assert_eq!(injected(&ops), [("kill".to_owned(), 1)].into());
-        assert_eq!(substitutes(&ops), ["replaced".to_owned()].into());
-    }
 
     #[test]
     fn an_op_starts_one_fault_and_never_also_stops_one() {

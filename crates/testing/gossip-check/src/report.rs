@@ -15,7 +15,7 @@ mod trace;
 mod tests;
 
 pub use edn::results_edn;
-pub use faults::{Overlap, had_load_during_a_fault, overlap};
+pub use faults::{Overlap, had_load_during_a_fault, injected_faults, overlap, substitutes};
 pub use html::{NodeLog, html};
 pub use properties::{MAIN_PROPERTIES, failed_properties, passed_checks};
 pub use text::text;

@@ -1,10 +1,10 @@
 //! Finds the faults that took effect, for the pass criteria.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::facts::is_of_service;
-use crate::faults::{Effect, Fault as Kind, HEAL, completes, starts};
-use crate::history::{Name, Op, Process, name};
+use crate::faults::{Effect, Fault as Kind, HEAL, completes, starts, stops};
+use crate::history::{Name, Op, Process, Value, name};
 
 /// A fault that took place.
 pub(super) struct Fault<'a> {
@@ -17,6 +17,21 @@ pub(super) struct Fault<'a> {
 }
 
 impl Fault<'_> {
+    /// The name of the fault's kind, or of the nemesis that is written in Clojure.
+    fn title(&self) -> Option<&str> {
+        if is_of_workers(self.op) {
+            return Some("pause-workers");
+        }
+        self.op.value.get("name").and_then(Value::name).or(Kind::started_by(&self.op.f).map(Kind::name))
+    }
+
+    /// Whether a record of the step that ended the fault says that it had no effect.
+    fn ended_without_effect(&self, steps: &[&Op]) -> bool {
+        let Some(end) = self.end else { return false };
+        let mut records = steps.iter().skip_while(|op| op.index < end.index).take_while(|op| op.f == end.f);
+        records.any(|op| op.reason().as_deref() == Some("no-effect"))
+    }
+
     /// An op that lists no nodes ends the fault on all nodes. Workers are paused and resumed separately from nodes.
     fn is_ended_by(&self, end: &Op) -> bool {
         let named = nodes(end);
@@ -54,6 +69,25 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
         before = Some(op);
     }
     faults
+}
+
+/// How often the nemesis injected each kind of fault, without those that it reports as failed or ineffective.
+pub fn injected_faults(ops: &[Op]) -> BTreeMap<String, u64> {
+    let is_of_workload =
+        |op: &Op| starts(&op.f, &[Effect::DisruptsScanners]) || stops(&op.f, &[Effect::DisruptsScanners]);
+    let steps: Vec<&Op> = ops.iter().filter(|op| op.process == Process::Nemesis && !is_of_workload(op)).collect();
+    let faults = faults(steps.iter().copied());
+    let mut counts = BTreeMap::new();
+    for title in faults.iter().filter(|fault| !fault.ended_without_effect(&steps)).filter_map(Fault::title) {
+        *counts.entry(title.to_owned()).or_default() += 1;
+    }
+    counts
+}
+
+/// The notes in which the nemesis says that it replaced a fault that the machine cannot inject.
+pub fn substitutes(ops: &[Op]) -> BTreeSet<String> {
+    let steps = ops.iter().filter(|op| op.process == Process::Nemesis);
+    steps.filter_map(|op| Some(op.ext.get("note")?.as_str()?.to_owned())).collect()
 }
 
 /// Whether a request on runs or shards began or ended while a fault was active.
@@ -111,6 +145,23 @@ mod tests {
             format!("{{:process :nemesis :type :info :f :{f} :value {value} :time {at} :index {at}}}\n")
         };
         read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap()
+    }
+
+    #[test]
+    fn a_step_counts_as_one_fault_unless_it_had_no_effect() {
+        let ops = history(&[
+            ("kill", r#"["n1" "n2"] :step 0"#),
+            ("kill-scanner", "nil"),
+            ("kill", r#"["n1" "n2"] :step 0 :note "replaced""#),
+            ("pause", r#"["n3"]"#),
+            ("skew", "{:n1 {:wall-ms 5}}"),
+            ("pause", r#"["n3"] :error [:no-effect ""]"#),
+            ("slow-disk", r#"{:nodes ["n2"] :ms 50}"#),
+            ("reset-disk", "nil"),
+            ("reset-disk", r#"nil :error [:no-effect ""]"#),
+        ]);
+        assert_eq!(injected_faults(&ops), [("kill".to_owned(), 1), ("skew".to_owned(), 1)].into());
+        assert_eq!(substitutes(&ops), ["replaced".to_owned()].into());
     }
 
     #[test]

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use gossip_check::availability::Outage;
-use gossip_check::faults;
 use gossip_check::history::Op;
 use gossip_check::judge::{Checker, Validity, Verdict};
-use gossip_check::report::{RunInfo, failed_properties, passed_checks};
+use gossip_check::report::{RunInfo, failed_properties, injected_faults, passed_checks, substitutes};
 use serde::{Deserialize, Serialize};
 
 /// The file's name in a run's folder.
@@ -144,8 +143,8 @@ impl RunResult {
             reproduction: run.repro.clone(),
             checks: checks.chain(linearizability).collect(),
             passed_checks: passed_checks(verdict).map(|(id, count)| (id.to_owned(), count)).collect(),
-            faults: faults::injected(ops),
-            substitutes: faults::substitutes(ops),
+            faults: injected_faults(ops),
+            substitutes: substitutes(ops),
             longest_outage_s: verdict.availability.longest_outage().map(seconds),
             longest_healthy_outage_s: verdict.availability.longest_healthy_outage.map(seconds),
             events: BTreeMap::new(),
