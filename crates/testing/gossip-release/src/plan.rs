@@ -85,7 +85,8 @@ pub(crate) fn suite(tier: Tier) -> Result<Suite> {
     if tier == Tier::Jepsen { Suite::jepsen() } else { Ok(Suite::local()) }
 }
 
-/// The selected runs of the tier `local` or `jepsen`, in the order in which they start. A selection never changes a run.
+/// The selected runs of the tier `local` or `jepsen`, in the order in which they start. A selection never
+/// changes a run.
 pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
     let mut runs = pairs(tier, &suite(tier)?, settings);

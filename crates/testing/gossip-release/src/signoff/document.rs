@@ -26,8 +26,8 @@ have violated the guarantee. Events count only from runs in which a nemesis inje
 including the time between the faults and the recovery.";
 
 const OUTAGES: &str = "\
-An outage is a time without an acknowledged write. With a healthy majority, A1 allows 3 s, plus the time that slow disks,
-narrow links, several silent nodes and a starved machine cost.";
+An outage is a time without an acknowledged write. With a healthy majority, A1 allows 3 s, plus the time that slow
+disks, narrow links, several silent nodes and a starved machine cost.";
 
 /// The most planted bugs that the first page names for one guarantee.
 const NAMED_BUGS: usize = 2;
