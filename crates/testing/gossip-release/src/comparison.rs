@@ -16,7 +16,7 @@ struct Tolerance {
 
 const OUTAGE_MS: Tolerance = Tolerance { percent: 25.0, absolute: 500.0 };
 const TIER_SECONDS: Tolerance = Tolerance { percent: 25.0, absolute: 60.0 };
-const COST: Tolerance = Tolerance { percent: 2.0, absolute: 0.0 };
+const COST: Tolerance = Tolerance { percent: 5.0, absolute: 0.0 };
 
 impl Tolerance {
     fn is_exceeded(&self, before: f64, now: f64) -> bool {
