@@ -7,6 +7,10 @@ use super::types::{Pong, ROUND_TRIPS, View};
 use crate::consensus::api::NodeId;
 use crate::time::Time;
 
+/// The longest supported round trip. A longer one is more likely a pause, and must not delay the
+/// detection of the next fault.
+const LONGEST_ROUND_TRIP: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
 pub(super) struct Peers(BTreeMap<NodeId, Peer>);
 
@@ -47,7 +51,7 @@ impl Peers {
         self.0.retain(|id, peer| {
             peer.pong.take_if(|(_, arrived)| view.now - *arrived > timeout);
             let response_time = peer.round_trip.unwrap_or_default() * ROUND_TRIPS;
-            view.voters.contains(id) && view.now - peer.heard <= timeout + response_time
+            view.voters.contains(id) && view.now - peer.heard <= timeout + response_time.min(LONGEST_ROUND_TRIP)
         });
     }
 
