@@ -28,12 +28,14 @@ pub(super) struct Takeover {
     /// The takeovers since a leader was last fast. Each one after the first doubles [`SLOW`], so they become rare if
     /// the load makes every leader slow.
     attempts: u32,
+    /// Whether one of them replaced this node. Pings may not show its fault, so the others go first.
+    was_deposed: bool,
 }
 
 impl Takeover {
     /// Forgets the measurements of the previous leader.
     pub(super) fn reset(&mut self) {
-        *self = Takeover { attempts: self.attempts, ..Takeover::default() };
+        *self = Takeover { attempts: self.attempts, was_deposed: self.was_deposed, ..Takeover::default() };
     }
 
     pub(super) fn record_delay(&mut self, delay: Delay, now: Time) {
@@ -45,6 +47,7 @@ impl Takeover {
             self.fast_since = None;
         } else if now - *self.fast_since.get_or_insert(now) >= RECOVERED {
             self.attempts = 0;
+            self.was_deposed = false;
         }
     }
 
@@ -56,6 +59,7 @@ impl Takeover {
     /// Records a forced election. It counts if it replaces this node unasked, or if this node was about to take over.
     pub(super) fn record_election(&mut self, is_deposed: bool) {
         self.is_challenged = true;
+        self.was_deposed |= is_deposed;
         if self.better_since.take().is_some() || is_deposed {
             self.attempts = self.attempts.saturating_add(1);
         }
@@ -93,8 +97,9 @@ impl Takeover {
             return None;
         };
         // All followers come to this conclusion together. They act in the order of their ids, to avoid a split vote.
-        let rank = supporters.iter().filter(|(id, _)| *id < view.id).count() as u32;
-        let wait = commit_time.saturating_add(settings.heartbeat_interval).saturating_mul(rank);
+        let lower_ids = supporters.iter().filter(|(id, _)| *id < view.id).count();
+        let rank = if self.was_deposed { view.voters.len() + lower_ids } else { lower_ids };
+        let wait = commit_time.saturating_add(settings.heartbeat_interval).saturating_mul(rank as u32);
         let due = *self.better_since.get_or_insert(view.now) + PERSISTENT + wait;
         let votes = supporters.iter().filter(|(_, pong)| pong.log_end <= view.log_end).count();
         // A node without a leader starts an ordinary election.

@@ -172,6 +172,29 @@ fn a_measurement_lasts_as_long_as_the_timeout_that_it_sets() {
 }
 
 #[test]
+fn a_leader_notices_silence_soon_after_a_pause() {
+    let mut node = Node::new(Some(1));
+    node.observe(Observation::HeartbeatResponse { from: 2, echo: Some(node.ago(4_000)) });
+    node.wait(1_300);
+    assert_eq!(node.counted_ticks(), 100);
+}
+
+#[test]
+fn a_deposed_leader_lets_the_others_take_over_first() {
+    let [usual, deposed] = [Observation::Progress, Observation::ForcedElection].map(|before| {
+        let mut node = Node::new(Some(1));
+        node.observe(before);
+        node.view.term += 1;
+        node.view.leader = Some(3);
+        node.observe(Observation::Progress);
+        node.wait(1_000);
+        assert_eq!(node.follow(900, |node| node.pong(1)), Some(Action::TakeOver(Cause::SlowLinks)));
+        node.view.now
+    });
+    assert!(deposed - usual >= ms(3 * 40), "each other voter gets its turn");
+}
+
+#[test]
 fn without_measurements_the_timeout_grows_with_each_failed_term_until_a_commit() {
     let mut node = Node::new(None);
     for (term, ticks) in [(2, 100), (3, 50), (4, 25), (400, 4)] {
