@@ -45,6 +45,7 @@ fn each_error_names_its_flag() {
         (&format!("{THREE} --id n4"), "--id: n4 is not among --peers"),
         (&format!("{THREE} --id n/1"), "--id: \"n/1\" must be"),
         (&format!("{THREE} --id n1 --clock-control f"), "--clock-control: is for tests only"),
+        (&format!("{THREE} --id n1 --fault-points d"), "--fault-points: is for tests only"),
         ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a:1,n1=b:2", "--peers: n1 is listed twice"),
         ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a:1,n2=a:1", "--peers: two nodes at a:1"),
         ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a", "--peers: \"a\" must be HOST:PORT"),
