@@ -6,6 +6,7 @@
 //! calls are skipped.
 
 mod events;
+mod hints;
 mod lost;
 mod play;
 mod refused;

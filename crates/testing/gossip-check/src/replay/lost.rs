@@ -87,8 +87,7 @@ fn explain_by_shard(
         if !play.differing_shards(event).contains(shard) {
             continue;
         }
-        let holder = play.reported_holder(event, shard);
-        search(play, event, &candidates_for(shard, holder.as_deref(), candidates), Goal::Shard(shard))?;
+        search(play, event, &candidates_for(shard, candidates), Goal::Shard(shard))?;
     }
     let has_progress = play.guesses.len() > guesses;
     if has_progress && (play.play(event)?.is_ok() || search(play, event, candidates, Goal::Event)?) {
@@ -99,11 +98,10 @@ fn explain_by_shard(
     Ok(false)
 }
 
-/// The calls that can have changed this shard: first those that name it, then the holder's claims, then other claims.
-fn candidates_for<'u>(shard: &str, holder: Option<&str>, candidates: &[&'u Unanswered]) -> Vec<&'u Unanswered> {
+/// The calls that can have changed this shard: first those that name it, then the claims.
+fn candidates_for<'u>(shard: &str, candidates: &[&'u Unanswered]) -> Vec<&'u Unanswered> {
     let rank = |open: &&Unanswered| match &open.request.mutation {
-        Mutation::Claim { worker, .. } if Some(&worker[..]) == holder => Some(1),
-        Mutation::Claim { .. } => Some(2),
+        Mutation::Claim { .. } => Some(1),
         other => other.shard().is_some_and(|named| &named[..] == shard).then_some(0),
     };
     let mut relevant: Vec<&Unanswered> = candidates.iter().copied().filter(|open| rank(open).is_some()).collect();
@@ -119,12 +117,30 @@ fn search(
     goal: Goal<'_>,
 ) -> Result<bool, HistoryError> {
     play.trials = play.trials.max(RESERVED_TRIALS);
+    let candidates = likeliest_first(play, event, candidates, goal);
     for depth in 1..=DEPTH {
-        if try_with(play, event, candidates, goal, depth)? {
+        if try_with(play, event, &candidates, goal, depth)? {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+fn likeliest_first<'u>(
+    play: &mut Replayer<'_>,
+    event: &Event<'_>,
+    candidates: &[&'u Unanswered],
+    goal: Goal<'_>,
+) -> Vec<&'u Unanswered> {
+    let shard = match goal {
+        Goal::Event => play.suspect_shard(event).or_else(|| play.differing_shards(event).into_iter().next()),
+        Goal::Shard(shard) => Some(shard.to_owned()),
+    };
+    let mut sorted = candidates.to_vec();
+    if let Some(hints) = shard.as_deref().and_then(|shard| play.hints(event, shard)) {
+        sorted.sort_by_key(|open| hints.rank(open));
+    }
+    sorted
 }
 
 fn try_with(

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::Found;
 use super::events::{Event, Kind};
+use super::hints::Hints;
 use super::lost::{self, Excluded, Guess};
 use super::unanswered::RunLog;
 use super::uncertainty::{Step, Uncertainty};
@@ -20,6 +21,8 @@ const LONG: u64 = 100_000_000;
 
 pub(super) struct Replayer<'a> {
     pub(super) calls: &'a [Call<'a>],
+    /// The current event, and all later ones.
+    upcoming: &'a [Event<'a>],
     pub(super) service: Service,
     /// The last known lease clock.
     now: u64,
@@ -45,6 +48,7 @@ impl<'a> Replayer<'a> {
     pub(super) fn new(calls: &'a [Call<'a>], excluded: &'a Excluded) -> Self {
         Replayer {
             calls,
+            upcoming: &[],
             service: Service::default(),
             now: 0,
             next: 0,
@@ -63,7 +67,7 @@ impl<'a> Replayer<'a> {
     /// Replays all events. Returns the runs that could not be fully checked because of unanswered calls.
     pub(super) fn all(
         &mut self,
-        events: &[Event<'a>],
+        events: &'a [Event<'a>],
         unanswered: &HashMap<Name<'a>, RunLog<'a>>,
         found: &mut Found<'_>,
     ) -> Result<Vec<String>, HistoryError> {
@@ -84,6 +88,7 @@ impl<'a> Replayer<'a> {
                 continue;
             }
             self.now = event.clock.filter(|_| !event.is_read()).unwrap_or(self.now).max(self.now);
+            self.upcoming = &events[at..];
             self.count(event, call);
             let next = events[at..].iter().find_map(|event| event.clock.filter(|_| !event.is_read()));
             self.next = next.unwrap_or(self.now + LONG).max(self.now);
@@ -166,10 +171,11 @@ impl<'a> Replayer<'a> {
         differing.map(|(name, _)| name.to_string()).collect()
     }
 
-    /// The worker that holds this shard according to a read of its run.
-    pub(super) fn reported_holder(&self, event: &Event<'_>, shard: &str) -> Option<String> {
-        let is_of_shard = |record: &&Value| text(record, "shard").as_deref() == Some(shard);
-        text(records(&self.calls[event.call]).iter().find(is_of_shard)?, "worker")
+    /// The hints about the next grant of a shard in the event's run. `None` if the model has no such shard.
+    pub(super) fn hints<'s>(&'s self, event: &Event<'_>, shard: &'s str) -> Option<Hints<'s>> {
+        let run = crate::history::name(self.calls[event.call].input("run")?);
+        let state = self.service.run("", &run)?.shards.get(shard)?;
+        Some(Hints::new(&run, shard, state, self.upcoming, self.calls))
     }
 
     /// Checks one event, and applies it if it is a correct mutation.

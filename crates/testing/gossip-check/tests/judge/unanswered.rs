@@ -97,3 +97,19 @@ fn lost_completions_of_all_shards_explain_that_their_run_completes() {
         assert_eq!(history.validity() == Validity::True, completed == SHARDS, "{completed}");
     }
 }
+
+#[test]
+fn the_only_lost_grant_that_ends_before_the_next_one_is_found_among_hundreds() {
+    for (shortest_lease, is_valid) in [(800, true), (5_000, false)] {
+        let request = |lease_ms: u64| format!(r#":shard "s00" :worker "w" :lease-ms {lease_ms}"#);
+        let mut history = History::of_active_run();
+        history.call("acquire", &request(shortest_lease), "", ":type :info");
+        for _ in 0..210 {
+            history.call("acquire", &request(5_000), "", ":type :info");
+        }
+        history.call("acquire", &request(100), "", &format!(":type :fail :error [:lease-held] {LATE}"));
+        let grant = r#":fence 2 :granted 1000 :deadline 1100 :start "01" :end "02" :cursor nil"#;
+        history.succeed("acquire", &request(100), grant, 1_000);
+        assert_eq!(history.validity() == Validity::True, is_valid, "{shortest_lease}");
+    }
+}
