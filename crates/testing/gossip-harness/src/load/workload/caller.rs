@@ -217,7 +217,10 @@ impl Caller {
             for _ in 0..MAX_RETRIES {
                 let call = invoke(duplicates.process());
                 let resender = resender.try_lock();
-                if note(&recorder, call, with_place(request(resender.as_deref().unwrap_or(&client).clone())).await) {
+                let answer = with_place(request(resender.as_deref().unwrap_or(&client).clone())).await;
+                // One attempt may be rejected while another is still on its way.
+                let is_open = answer.0.as_ref().is_err_and(|error| !error.definite);
+                if note(&recorder, call, answer) && !is_open {
                     return;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -272,7 +275,7 @@ impl Caller {
     }
 }
 
-/// Records the completion of a background call. Returns whether its outcome is definite.
+/// Records the completion of a background call. Returns whether the service has processed it.
 fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T>) -> bool {
     let call = call.at(place.as_ref().map(log));
     match outcome {
