@@ -235,6 +235,9 @@ pub fn of_load(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
         wanted.push(RequiredEvent::Success("delete-run".into()));
         wanted.push(RequiredEvent::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
     }
+    if workload == Kind::Lock {
+        wanted.push(RequiredEvent::Refusal { f: "update-set".into(), reason: "stale-fence".into() });
+    }
     if workload.lets_leases_run_out() && !pauses_holders(workload, nemesis) {
         wanted.push(RequiredEvent::LeaseExpiry);
     }
@@ -257,7 +260,6 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
     }
     if workload == Kind::Lock {
         wanted.push(RequiredEvent::Success("read-set".into()));
-        wanted.push(RequiredEvent::Refusal { f: "update-set".into(), reason: "stale-fence".into() });
     }
     if workload == Kind::Rebalance {
         wanted.extend(["change-pool", "read-owners", "read-journal"].map(|f| RequiredEvent::Success(f.into())));

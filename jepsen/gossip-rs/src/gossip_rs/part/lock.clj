@@ -8,6 +8,7 @@
   (:require
    [clojure.string :as str]
    [gossip-rs.checker.subhistory :as subhistory]
+   [gossip-rs.generator :as generator]
    [gossip-rs.history :as h]
    [gossip-rs.node :as node]
    [gossip-rs.part :as part]
@@ -88,6 +89,28 @@
                                             ", and wrongly has " (:unexpected result))
                                        (last ops))]))))
 
+(def ^:private first-late-element
+  "It is above those of the load, and the script pauses its holder."
+  1000000005)
+
+(defn- stale-fence?
+  [event]
+  (= :stale-fence (first (:error event))))
+
+(defn- update-set!
+  [fenced? test op]
+  (let [result (completion op (hold-lock! test (:value op)))]
+    (when (stale-fence? result)
+      (reset! fenced? true))
+    result))
+
+(defn- until-fenced
+  "A run needs a holder that the storage has rejected. During an outage, nobody can
+  take over from a paused one, so the updates may have to continue afterwards."
+  [fenced? updates]
+  (delay (when-not @fenced?
+           (gen/time-limit 20 (generator/until stale-fence? updates)))))
+
 (defn part
   "The script injects no fault for the last update, whose element is 0. Its faults
   recur with a period, so nodes in rotation could put them all on the same node."
@@ -96,12 +119,15 @@
                     {:f     :update-set
                      :value {:element element
                              :node    (random/pick (random/rng test-seed :lock element)
-                                                   nodes)}})]
+                                                   nodes)}})
+        updates   #(gen/stagger 0.1 (map update-op (iterate inc %)))
+        fenced?   (atom false)]
     {:threads         3
-     :generator       (gen/stagger 0.1 (map update-op (iterate inc 1)))
-     :final-generator (assoc-in (update-op 0) [:value :final?] true)
+     :generator       (updates 1)
+     :final-generator (gen/phases (until-fenced fenced? (updates first-late-element))
+                                  (assoc-in (update-op 0) [:value :final?] true))
      :read-generator  {:f :read-set, :value {:final? true}}
-     :handlers        {:update-set #(completion %2 (hold-lock! %1 (:value %2)))
+     :handlers        {:update-set (partial update-set! fenced?)
                        :read-set   (node/handler read-set)}
      :checkers        {:set (part/checker check)}
      :setup-node      setup-node!
