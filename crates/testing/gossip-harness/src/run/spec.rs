@@ -271,7 +271,9 @@ impl Spec {
 
     /// How much longer than its time limit the load may run, so that a delayed nemesis can finish its schedule.
     pub fn max_extension(&self) -> Duration {
-        Duration::from_secs(self.time_limit.max(60))
+        // On a busy machine, a step over SSH takes about 3 s.
+        let for_steps = (3 * self.schedule().steps.len() as u64).clamp(60, 180);
+        Duration::from_secs(self.time_limit.max(for_steps))
     }
 
     /// Whether two node faults must be active at the same time for the run to be valid.
