@@ -2,26 +2,39 @@
 //!
 //! A shell in its own process group reads process ids from a pipe. The kernel closes the pipe when the harness exits, and the shell
 //! then sends SIGKILL to the remaining processes. That also ends a paused process, which could not notice the exit itself.
+//!
+//! A faulty `gossipctl` may leave commands behind, in sessions of their own. An inherited variable identifies them.
 
 use std::fmt::Display;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Mutex;
 
 use anyhow::{Context, Result};
 
+use crate::rng::fresh_seed;
+
+const MARK: &str = "GOSSIP_VERIFY_WATCHDOG";
+
 const SCRIPT: &str = r#"
-pids=" " folder=
+pids=" " folder= mark=
 while read -r verb pid; do
   case "$verb" in
     folder) folder=$pid ;;
+    mark) mark=$pid ;;
     add) pids="$pids$pid " ;;
     del) pids="${pids%% "$pid" *} ${pids#* "$pid" }" ;;
   esac
 done
 for pid in $pids; do kill -KILL "$pid" 2>/dev/null; done
+# A marked process may start another one before it is killed.
+[ -z "$mark" ] || for _ in 1 2 3 4 5; do
+  pids=$(grep -lsxzF -- "$mark" /proc/[0-9]*/environ | cut -d/ -f3)
+  [ -n "$pids" ] || break
+  kill -KILL $pids 2>/dev/null
+done
 [ -z "$folder" ] || rm -rf -- "$folder" || { sleep 1; rm -rf -- "$folder"; }
 "#;
 
@@ -61,6 +74,13 @@ impl Watchdog {
         self.send("del", pid);
     }
 
+    /// Returns an environment variable. All processes that have it are killed with the registered ones. Call it once.
+    pub fn mark(&self) -> (&'static str, PathBuf) {
+        let value = format!("{}-{}", self.child.id(), fresh_seed());
+        self.send("mark", format_args!("{MARK}={value}"));
+        (MARK, value.into())
+    }
+
     /// Registers a folder to be removed when the harness exits. A name that the shell would misread is ignored.
     pub fn remove_with_us(&self, folder: &Path) {
         if let Some(name) = folder.to_str().filter(|name| !name.contains('\n') && name.trim() == *name) {
@@ -90,6 +110,23 @@ mod tests {
 
     fn sleeper() -> Child {
         Command::new("sleep").arg("600").spawn().unwrap()
+    }
+
+    #[test]
+    fn a_watchdog_kills_only_the_processes_with_its_own_mark() {
+        let marked_by = |watchdog: &Watchdog| {
+            let mut command = Command::new("sleep");
+            command.arg("30").envs([watchdog.mark()]).process_group(0).spawn().unwrap()
+        };
+        let first = Watchdog::start().unwrap();
+        let second = Watchdog::start().unwrap();
+        let mut of_first = marked_by(&first);
+        let mut of_second = marked_by(&second);
+        drop(first);
+        assert!(!of_first.wait().unwrap().success());
+        assert!(of_second.try_wait().unwrap().is_none());
+        drop(second);
+        assert!(!of_second.wait().unwrap().success());
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub struct Settings {
     pub mutant: Option<String>,
     /// The nodes' addresses.
     pub endpoints: Vec<String>,
-    /// The environment variables that pass gossipctl its certificate.
+    /// The environment variables of every process, such as its certificate.
     pub environment: Environment,
     /// Whether a node runs an older release.
     pub has_old_nodes: bool,

@@ -36,18 +36,21 @@ impl Programs {
         if !spec.workload.uses_gossipctl() {
             return Ok(None);
         }
+        let watchdog = Arc::new(Watchdog::start()?);
+        let mut environment = cluster.environment();
+        environment.push(watchdog.mark());
         let settings = Settings {
             binary: gossipctl::binary(&spec.binary().map_err(anyhow::Error::msg)?),
             mutant: spec.mutant.clone(),
             endpoints: cluster.nodes.iter().map(|node| node.address.to_string()).collect(),
-            environment: cluster.environment(),
+            environment,
             has_old_nodes: spec.old_bin.is_some(),
             recorder: recorder.clone(),
             process: i64::try_from(spec.concurrency + CLOSERS)?,
             step: super::process_step(spec)?,
             seed: spec.seed,
             folder: folder.to_owned(),
-            watchdog: Arc::new(Watchdog::start()?),
+            watchdog,
             liveness,
         };
         let over = watch::Sender::new(false);
