@@ -10,7 +10,7 @@ pub mod rng;
 mod run;
 
 pub use cluster::{logs, machine};
-pub use faults::{power_loss, proxy, schedule};
+pub use faults::{hosts, power_loss, proxy, schedule};
 pub use load::{contract, gate, gossipctl, job, lock, pool, rate_limiter, scan, side_load, workload};
 pub use record::{clock, coverage, events, history_file, recorder, result, store};
 pub use run::{mutants, names, nemesis, progress, quiet, runner, spec, starvation, verdict};

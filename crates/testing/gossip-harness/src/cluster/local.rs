@@ -113,7 +113,7 @@ pub struct Cluster {
     /// The resource that was exhausted on the machine when a node exited.
     lack: Option<String>,
     // Deleted when the cluster is dropped.
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl Cluster {
@@ -183,7 +183,7 @@ impl Cluster {
             deaths,
             machine,
             lack: None,
-            _folder: folder,
+            folder,
         };
         let founders = cluster.founders();
         for number in 0..cluster.nodes.len() {

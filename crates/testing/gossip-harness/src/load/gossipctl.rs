@@ -46,6 +46,8 @@ pub struct Settings {
     pub endpoints: Vec<String>,
     /// The environment variables of every process, such as its certificate.
     pub environment: Environment,
+    /// The further variables of each [host](crate::faults::hosts). Empty in a run without faults.
+    pub hosts: Vec<Environment>,
     /// Whether a node runs an older release.
     pub has_old_nodes: bool,
     /// The recorder of the test history.
@@ -70,9 +72,20 @@ impl Settings {
         ["--endpoints", &endpoints, "--tenant", "jobs"].iter().chain(command).map(|&word| word.to_owned()).collect()
     }
 
+    /// The environment of the worker with this number. Workers are assigned to the hosts in turn.
+    pub(crate) fn environment_of(&self, worker: usize) -> Environment {
+        let of_host = worker.checked_rem(self.hosts.len()).map_or(&[][..], |host| &self.hosts[host]);
+        [&self.environment, of_host].concat()
+    }
+
+    /// Runs a command that the faults of hosts do not affect.
     pub(crate) async fn run(&self, arguments: &[&str]) -> Result<Output> {
+        self.run_in(self.environment.clone(), arguments).await
+    }
+
+    pub(crate) async fn run_in(&self, environment: Environment, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(&self.binary);
-        command.args(self.arguments(arguments)).envs(self.environment.iter().cloned()).process_group(0);
+        command.args(self.arguments(arguments)).envs(environment).process_group(0);
         let output = timeout(COMMAND_TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
         Ok(output.with_context(|| format!("`gossipctl {}` timed out", arguments.join(" ")))??)
     }
@@ -86,10 +99,10 @@ impl Settings {
     }
 
     /// Starts a long-running process, whose output is appended to the file `log`.
-    pub(crate) fn start(&self, name: &str, arguments: &[&str], log: &str) -> Result<Supervised> {
+    pub(crate) fn start(&self, worker: usize, name: &str, arguments: &[&str], log: &str) -> Result<Supervised> {
         let (binary, log) = (self.binary.clone(), self.folder.join(log));
         let mut process = Process::new(name.into(), binary, self.arguments(arguments), log, Arc::clone(&self.watchdog));
-        process.set_environment(self.environment.clone());
+        process.set_environment(self.environment_of(worker));
         process.start()?;
         Ok(Supervised { process, restart_at: None })
     }

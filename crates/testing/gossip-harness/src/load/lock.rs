@@ -61,10 +61,11 @@ impl Set {
         let call = self.settings.recorder.invoke(process, "update-set", request);
         let mode = if self.settings.mutant.as_deref() == Some(IGNORES_FENCE) { "ignore-fence" } else { "check-fence" };
         let wait = if is_final { "20s" } else { "5s" };
+        let environment = self.settings.environment_of(usize::try_from(element).unwrap_or_default());
         let element = element.to_string();
         let flags = ["lock", "set", "--lease", "2s", "--wait", wait];
         let command = [&flags[..], &self.script.command(&[&self.file, &element, mode])].concat();
-        let Output { status, stdout, stderr } = match self.settings.run(&command).await {
+        let Output { status, stdout, stderr } = match self.settings.run_in(environment, &command).await {
             Ok(output) => output,
             Err(error) => return call.failed(&failure("NO_OUTCOME", false, format!("{error:#}"))),
         };

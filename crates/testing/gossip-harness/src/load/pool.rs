@@ -85,7 +85,7 @@ struct Pool {
     process: i64,
     workers: BTreeMap<String, Supervised>,
     /// How many workers have been started.
-    started: u64,
+    started: usize,
     panics: Vec<String>,
 }
 
@@ -121,7 +121,7 @@ impl Pool {
         let name = format!("w{}", self.started);
         let flags = ["work", POOL, "--worker", &name, "--lease", "2s", "--grace", "2s"];
         let command = [&flags[..], &self.script.command(&[&self.journal, "{}"])].concat();
-        let worker = self.settings.start(&name, &command, JOURNAL)?;
+        let worker = self.settings.start(self.started, &name, &command, JOURNAL)?;
         self.record("start-worker", &name);
         self.workers.insert(name, worker);
         Ok(())

@@ -56,6 +56,8 @@ events! {
     GuardLost: "guard-lost",
     /// `Client::work` returned at the end of a run.
     WorkFinished: "work-finished",
+    /// A `gossipctl` worker lost its links to all nodes, while other workers kept theirs.
+    WorkerCutOff: "worker-cut-off",
     /// A linearizable backup was checked under load.
     BackupTaken: "backup-taken",
     /// A cluster was restored from a backup and checked.

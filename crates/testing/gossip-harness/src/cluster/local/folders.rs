@@ -19,6 +19,11 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 const DAMAGED: i32 = 3;
 
 impl Cluster {
+    /// A folder that is removed with the cluster.
+    pub fn temporary_folder(&self) -> &Path {
+        self.folder.path()
+    }
+
     /// Creates an initial member's data folder from the plan's backup, if there is one.
     pub(super) async fn restore(&self, number: usize, founders: &str) -> Result<()> {
         let Some(backup) = &self.plan.backup else { return Ok(()) };

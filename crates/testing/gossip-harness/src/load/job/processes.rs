@@ -30,8 +30,16 @@ impl Processes {
             let work = ["work", job, "--worker", name];
             (name, [&work[..], &WORK_FLAGS, flags, &results, &mutant, &script.command(arguments)].concat())
         });
-        let start = |(name, arguments): (&str, Vec<&str>)| settings.start(name, &arguments, &format!("{name}.log"));
-        workers.into_iter().chain([("wait", vec!["wait", job])]).map(start).collect::<Result<_>>().map(Processes)
+        let start = |(number, (name, arguments)): (usize, (&str, Vec<&str>))| {
+            settings.start(number, name, &arguments, &format!("{name}.log"))
+        };
+        workers
+            .into_iter()
+            .chain([("wait", vec!["wait", job])])
+            .enumerate()
+            .map(start)
+            .collect::<Result<_>>()
+            .map(Processes)
     }
 
     /// Returns the exit code of the first process that reports the job's outcome.

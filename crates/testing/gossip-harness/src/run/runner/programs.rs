@@ -1,5 +1,6 @@
 //! Runs a workload's `gossipctl` processes in the background.
 
+use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +12,12 @@ use tokio::task::JoinSet;
 
 use super::CLOSERS;
 use crate::cluster::{Cluster, Watchdog};
+use crate::faults::hosts::Hosts;
+use crate::faults::schedule::Nemesis;
 use crate::load::gossipctl::{self, Settings};
 use crate::load::workload::Kind;
 use crate::load::{job, lock, pool};
+use crate::record::events::{Event, Events};
 use crate::record::recorder::Recorder;
 use crate::run::spec::Spec;
 
@@ -22,14 +26,17 @@ pub(super) struct Programs {
     /// Returns the failures of `gossipctl` itself.
     task: JoinSet<Result<Vec<String>>>,
     over: watch::Sender<bool>,
+    hosts: Arc<Hosts>,
+    partitions: JoinSet<Infallible>,
 }
 
 impl Programs {
     /// Returns `None` if the workload does not use `gossipctl`.
-    pub(super) fn start(
+    pub(super) async fn start(
         spec: &Spec,
         cluster: &Cluster,
         recorder: &Recorder,
+        events: &Events,
         folder: &Path,
         liveness: Duration,
     ) -> Result<Option<Self>> {
@@ -39,11 +46,14 @@ impl Programs {
         let watchdog = Arc::new(Watchdog::start()?);
         let mut environment = cluster.environment();
         environment.push(watchdog.mark());
+        let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.address).collect();
+        let hosts = Arc::new(Hosts::open(&nodes, cluster.temporary_folder(), spec.seed).await?);
         let settings = Settings {
             binary: gossipctl::binary(&spec.binary().map_err(anyhow::Error::msg)?),
             mutant: spec.mutant.clone(),
-            endpoints: cluster.nodes.iter().map(|node| node.address.to_string()).collect(),
+            endpoints: nodes.iter().map(ToString::to_string).collect(),
             environment,
+            hosts: if spec.nemesis == Nemesis::None { Vec::new() } else { hosts.environments() },
             has_old_nodes: spec.old_bin.is_some(),
             recorder: recorder.clone(),
             process: i64::try_from(spec.concurrency + CLOSERS)?,
@@ -60,7 +70,15 @@ impl Programs {
             Kind::Rebalance => task.spawn(pool::run(settings, over.subscribe())),
             _ => task.spawn(job::run(settings, over.subscribe())),
         };
-        Ok(Some(Programs { task, over }))
+        let mut partitions = JoinSet::new();
+        partitions.spawn(partition(Arc::clone(&hosts), events.clone()));
+        Ok(Some(Programs { task, over, hosts, partitions }))
+    }
+
+    /// Reconnects all workers. Their clocks stay skewed.
+    pub(super) async fn end_partitions(&mut self) {
+        self.partitions.shutdown().await;
+        self.hosts.repair();
     }
 
     /// Lets the processes finish, and records their outcomes. The faults must have ended.
@@ -69,4 +87,8 @@ impl Programs {
         diagnostics.system.extend(self.task.join_next().await.context("the task is missing")???);
         Ok(())
     }
+}
+
+async fn partition(hosts: Arc<Hosts>, events: Events) -> Infallible {
+    hosts.partition_forever(|| events.add(Event::WorkerCutOff)).await
 }

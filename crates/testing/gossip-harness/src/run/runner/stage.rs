@@ -124,7 +124,8 @@ impl<'a> Stage<'a> {
             over: shared.over.subscribe(),
         })?;
         let begun = Instant::now();
-        let programs = Programs::start(spec, &self.cluster, &self.recorder, &self.folder, LIVENESS)?;
+        let mut programs =
+            Programs::start(spec, &self.cluster, &self.recorder, &self.events, &self.folder, LIVENESS).await?;
         let mut nemesis =
             Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
         let faults = async {
@@ -140,6 +141,9 @@ impl<'a> Stage<'a> {
         self.executed = nemesis.executed().clone();
         let seconds = begun.elapsed().as_secs_f64();
         progress.print(&format!("healing the faults; every node must serve again within {} s", LIVENESS.as_secs()));
+        if let Some(programs) = &mut programs {
+            programs.end_partitions().await;
+        }
         // The load continues, so that clients observe the recovery.
         let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
         // If every node has died, none will respond.
