@@ -4,6 +4,7 @@ mod archive;
 mod changes;
 mod folders;
 mod members;
+mod transfer;
 mod usage;
 
 use std::net::{Ipv4Addr, SocketAddr};

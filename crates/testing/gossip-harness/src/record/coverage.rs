@@ -25,6 +25,9 @@ pub const EXCEPTIONS: &[(&str, &str)] = &[
     ("TIMEOUT", "it needs a leadership transfer that fails, or a request that stalls halfway"),
 ];
 
+/// The entry that counts only if the leader has changed.
+pub const TRANSFER: &str = "ClusterService/TransferLeader";
+
 /// Every RPC, such as `RunService/CreateRun`.
 static RPCS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let files = prost_types::FileDescriptorSet::decode(gossip_proto::FILE_DESCRIPTOR_SET);
@@ -94,6 +97,11 @@ impl Coverage {
     /// Counts a response that has just been found correct.
     pub fn checked(&self, rpc: &'static str) {
         self.add(rpc, Some(self.recorder.now()));
+    }
+
+    /// Like [`Coverage::checked`], for a caller that knows that a fault is active.
+    pub fn checked_under_fault(&self, rpc: &'static str) {
+        self.add(rpc, None);
     }
 
     /// Counts a reason.

@@ -1,6 +1,7 @@
 //! Executes the fault schedule, and records each step and whether it took effect.
 
 mod links;
+mod transfers;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use gossip_check::history::Value;
 use tokio::time::{Instant, sleep_until};
 
 use self::links::OnLinks;
+use self::transfers::Transfers;
 use crate::cluster::Cluster;
 use crate::faults::schedule::{Action, FaultTarget, Schedule, Skew, SlowNodes, node_name};
 use crate::load::gate::PauseBarrier;
@@ -32,6 +34,7 @@ pub struct Nemesis {
     partition: Option<OnLinks>,
     narrow_links: Option<OnLinks>,
     client_fault: Option<OnLinks>,
+    transfers: Option<Transfers>,
     has_slow_disk: bool,
     has_damaged: bool,
     /// The workers to pause, as recorded in the history.
@@ -103,6 +106,7 @@ impl Nemesis {
             partition: None,
             narrow_links: None,
             client_fault: None,
+            transfers: None,
             has_slow_disk: false,
             has_damaged: false,
             stalled: None,
@@ -156,7 +160,12 @@ impl Nemesis {
         self.executed.steps[number].action = action.clone();
         let before = process_states(cluster);
         match self.act(&action, cluster).await {
-            Ok(value) => self.recorder.nemesis(f, value, None),
+            Ok(value) => {
+                self.recorder.nemesis(f, value, None);
+                if matches!(action, Action::Skew(_)) {
+                    self.transfer_leadership(cluster).await;
+                }
+            }
             Err(failure) => self.fail(f, possibly_hit(&action, &before, &process_states(cluster)), failure),
         }
     }

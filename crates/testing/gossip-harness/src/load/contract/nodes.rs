@@ -13,7 +13,7 @@ use super::LEVEL;
 use super::values::any;
 use super::wire::{Failed, Outcome, Wire};
 use crate::load::workload::NodeAddress;
-use crate::record::coverage;
+use crate::record::coverage::{self, TRANSFER};
 use crate::rng::Stream;
 
 const INTERVAL: Duration = Duration::from_millis(150);
@@ -57,7 +57,6 @@ pub(super) async fn run(wire: Wire, mut rng: Stream) -> String {
 
 impl Observer {
     async fn probe(&mut self, node: usize, rng: &mut Stream) -> Outcome<()> {
-        const TRANSFER: &str = "ClusterService/TransferLeader";
         let NodeAddress { name, address } = self.wire.nodes[node].clone();
         let (absent, op_id) = ("absent".to_owned(), format!("{:032x}", rng.wide()));
         match rng.below(9) {
@@ -109,7 +108,8 @@ impl Observer {
         if !is_correct {
             return Err(Failed::Wrong(format!("{rpc} has a wrong response: {response:?}")));
         }
-        self.wire.count(Some(rpc));
+        // Only a transfer that changes the leader covers its RPC, and the nemesis requests those.
+        self.wire.count((rpc != TRANSFER).then_some(rpc));
         Ok(())
     }
 

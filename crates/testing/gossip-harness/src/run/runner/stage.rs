@@ -128,6 +128,9 @@ impl<'a> Stage<'a> {
             Programs::start(spec, &self.cluster, &self.recorder, &self.events, &self.folder, LIVENESS).await?;
         let mut nemesis =
             Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
+        if spec.planner.tests_limits() {
+            nemesis.enable_transfers(self.coverage.clone());
+        }
         let faults = async {
             nemesis.run(&mut self.cluster, begun, begun + limit + spec.max_extension()).await;
             tokio::time::sleep_until(begun + limit).await;
@@ -137,6 +140,7 @@ impl<'a> Stage<'a> {
             _ = stop.wait_for(|stop| *stop) => progress.print("stopping early; the history so far will be checked"),
             () = progress.follow(begun, limit, || self.recorder.counts()) => {}
         }
+        self.diagnostics.system.extend_from_slice(nemesis.violations());
         self.steps = Some(nemesis.steps());
         self.executed = nemesis.executed().clone();
         let seconds = begun.elapsed().as_secs_f64();

@@ -1,0 +1,42 @@
+//! Transfers the leadership while the nodes' clocks are skewed, so that leases pass from one clock to another.
+
+use gossip_check::faults::Fault;
+use tokio::time::timeout;
+
+use super::{Nemesis, STEP_TIMEOUT_UNDER_FAULTS, edn};
+use crate::cluster::Cluster;
+use crate::record::coverage::{Coverage, TRANSFER};
+
+#[derive(Debug)]
+pub(super) struct Transfers {
+    coverage: Coverage,
+    violations: Vec<String>,
+}
+
+impl Nemesis {
+    /// Adds a transfer to each clock skew, and counts the correct ones in `coverage`.
+    pub fn enable_transfers(&mut self, coverage: Coverage) {
+        self.transfers = Some(Transfers { coverage, violations: Vec::new() });
+    }
+
+    /// The wrong responses to transfers.
+    pub fn violations(&self) -> &[String] {
+        self.transfers.as_ref().map_or(&[], |transfers| &transfers.violations)
+    }
+
+    /// Does nothing during another fault: a transfer to a faulty node causes an outage that no bound allows for.
+    pub(super) async fn transfer_leadership(&mut self, cluster: &mut Cluster) {
+        let has_link_fault = self.client_fault.is_some() || self.narrow_links.is_some();
+        if has_link_fault || self.is_disturbed(cluster) {
+            return;
+        }
+        let Some(transfers) = &mut self.transfers else { return };
+        // Invariant A5 allows an election after a custom step.
+        self.recorder.nemesis(Fault::Custom.start(), edn("{:name :transfer :nodes [] :effects []}"), None);
+        match timeout(STEP_TIMEOUT_UNDER_FAULTS, cluster.transfer_leadership()).await {
+            Ok(Some(Ok(()))) => transfers.coverage.checked_under_fault(TRANSFER),
+            Ok(Some(Err(violation))) => transfers.violations.push(violation),
+            Ok(None) | Err(_) => {}
+        }
+    }
+}
