@@ -253,6 +253,12 @@ fn a_wait_must_end_within_three_seconds_beside_a_healthy_majority() {
 }
 
 #[test]
+fn a_silent_endpoint_costs_its_client_one_more_timeout() {
+    let fails = |end| wait(with(KILL_ONE), "failover", (2_000, end), true).fails(Invariant::A3, 3);
+    assert_eq!([5_900, 6_100].map(fails), [false, true]);
+}
+
+#[test]
 fn a_wait_must_not_end_early() {
     let fails = |end| wait(History::default(), "timeout", (5_000, end), true).fails(Invariant::A3, 3);
     assert_eq!([4_100, 3_900].map(fails), [false, true]);

@@ -27,7 +27,7 @@ use crate::history::seconds;
 /// All times are in nanoseconds.
 const BOUND: i64 = 3_000_000_000;
 /// How long a client waits for one node.
-const CLIENT_TIMEOUT: i64 = 1_000_000_000;
+pub(super) const CLIENT_TIMEOUT: i64 = 1_000_000_000;
 /// A client that sends its next write within this time of a failure is still sending.
 const RETRY_PAUSE: i64 = 250_000_000;
 /// An upper bound for the time until a new leader is reported.

@@ -11,11 +11,14 @@ use crate::findings::Tally;
 use crate::history::{Call, Value, seconds};
 
 /// The `:for` of each kind of wait, and what it means if the event is late.
-const KINDS: [(&str, &str); 3] = [
+const KINDS: [(&str, &str); 4] = [
     ("shard", "a queued caller did not get a free shard"),
     ("change", "a watcher did not see a change"),
     ("timeout", "a queued call outlasted its stated wait"),
+    (FAILOVER, "a client with one silent endpoint could not write"),
 ];
+/// Only some histories have this kind. Its silent endpoint adds a client timeout to the bound, as a silent node does.
+const FAILOVER: &str = "failover";
 
 /// A client does not queue again for the rest of a wait that is shorter than this, in nanoseconds.
 const EARLY: i64 = 1_000_000_000;
@@ -41,6 +44,8 @@ pub(crate) fn check(
         let is_of_kind = |call: &&Call<'_>| call.input("for").and_then(Value::name) == Some(kind);
         let waits: Vec<&Call<'_>> = all.iter().copied().filter(is_of_kind).collect();
         let (mut has_result, mut in_a_row, mut most_in_a_row) = (false, 0, 0);
+        let silence = if kind == FAILOVER { a1::CLIENT_TIMEOUT } else { 0 };
+        let allowance = |from, to| silence + stall(from, to);
         for wait in &waits {
             let times = wait.output_int("due").zip(wait.end_time()).map(|(from, to)| Outage { from, to });
             let happened = times.is_some() && wait.output("happened?") == Some(&Value::Bool(true));
@@ -48,7 +53,7 @@ pub(crate) fn check(
                 early if kind == "timeout" && happened && early > EARLY => {
                     Some(format!("a queued call was refused {} before its stated wait had ended", seconds(early)))
                 }
-                _ => windows.iter().find_map(|window| lateness(complaint, delay, window, health, stall)),
+                _ => windows.iter().find_map(|window| lateness(complaint, delay, window, health, &allowance)),
             });
             if happened || message.is_some() {
                 tally.add(message.map(|message| facts.violation(message, [wait.end()])));
@@ -59,7 +64,7 @@ pub(crate) fn check(
                 most_in_a_row = most_in_a_row.max(in_a_row);
             }
         }
-        let tries = if waits.is_empty() { all.len() } else { waits.len() };
+        let tries = if waits.is_empty() && kind != FAILOVER { all.len() } else { waits.len() };
         if most_in_a_row >= MAX_TRIES || (!has_result && tries >= MAX_TRIES) {
             untested.push(kind);
         }
@@ -73,12 +78,12 @@ fn lateness(
     delay: Outage,
     window: &Window<'_>,
     health: &Health<'_>,
-    stall: &dyn Fn(i64, i64) -> i64,
+    allowance: &dyn Fn(i64, i64) -> i64,
 ) -> Option<String> {
     let part = Outage { from: delay.from.max(window.from), to: delay.to.min(window.to) };
     let part = Some(part).filter(|part| part.from < part.to)?;
     let disks = health.disk_time(&window.majority, EARLIER_COMMITS * a1::COMMIT_SYNCS, part.from, part.to);
-    let bound = a1::bound(health, &window.majority, part) + disks + stall(part.from, part.to);
+    let bound = a1::bound(health, &window.majority, part) + disks + allowance(part.from, part.to);
     (part.length() > bound).then(|| {
         format!(
             "{complaint} for {} from {} (bound {}), although {} were connected and had no fault",

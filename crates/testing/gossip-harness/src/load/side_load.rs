@@ -3,6 +3,7 @@
 //! Each part has its own tenant, so unrecorded calls cannot affect the runs that the history records.
 
 mod backups;
+mod failover;
 pub mod flood;
 mod forwarded;
 mod guards;
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::guards::Guards;
+use crate::faults::proxy::Link;
 use crate::load::workload::NodeAddress;
 use crate::record::coverage::Coverage;
 use crate::record::events::Events;
@@ -53,6 +55,17 @@ pub struct Context {
     pub forwards: bool,
     /// Becomes true when the load ends.
     pub over: watch::Receiver<bool>,
+}
+
+impl Context {
+    /// Opens a link to each node, whose faults affect no other part of the load.
+    async fn open_links(&self) -> anyhow::Result<Vec<Link>> {
+        let mut links = Vec::new();
+        for node in &self.nodes {
+            links.push(Link::open(node.address.parse()?).await?);
+        }
+        Ok(links)
+    }
 }
 
 /// Incorrect results from the service or the client. Clones share the list.
@@ -96,6 +109,7 @@ impl SideLoad {
         tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), retries::run(context.clone(), violations.clone())));
+        tasks.spawn(until_over(context.over.clone(), failover::run(context.clone())));
         for kind in waits::Kind::ALL {
             tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind)));
         }

@@ -63,10 +63,8 @@ impl Guards {
     pub(super) async fn work(self, number: usize) -> Result<()> {
         let client = self.context.client.for_tenant(TENANT);
         let name = format!("g{number}");
-        let mut links = Vec::new();
-        for node in &self.context.nodes {
-            links.push((&node.name, Link::open(node.address.parse()?).await?));
-        }
+        let names = self.context.nodes.iter().map(|node| &node.name);
+        let links: Vec<_> = names.zip(self.context.open_links().await?).collect();
         let mut rng = Stream::new(self.context.seed, &format!("guard-{number}"));
         let mut generation = 0;
         loop {

@@ -37,10 +37,8 @@ struct Worker {
 
 pub(super) async fn run(context: Context, violations: Violations) -> Result<()> {
     let client = context.client.for_tenant(TENANT);
-    let mut links = Vec::new();
-    for node in &context.nodes {
-        links.push((node.name.clone(), Link::open(node.address.parse()?).await?));
-    }
+    let names = context.nodes.iter().map(|node| node.name.clone());
+    let links = names.zip(context.open_links().await?).collect();
     let shards = || (0..SHARDS).map(|shard| ShardSpec::new(shard.to_string(), [shard], [shard + 1])).collect();
     while ensure_run(&client, RUN, shards()).await.is_err() {
         sleep(RETRY_DELAY).await;
