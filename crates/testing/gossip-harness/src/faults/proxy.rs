@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::bandwidth::Bandwidth;
@@ -98,6 +98,7 @@ struct Shared {
     counters: Counters,
     forward: Bandwidth,
     backward: Bandwidth,
+    close: Notify,
 }
 
 /// A listening proxy. Dropping it closes its port and every connection.
@@ -139,6 +140,11 @@ impl Link {
         self.shared.backward.set(bytes_per_second);
     }
 
+    /// Closes the established connections, even idle ones, as a restarting proxy does.
+    pub fn close_connections(&self) {
+        self.shared.close.notify_waiters();
+    }
+
     /// The link's counters.
     pub fn counters(&self) -> &Counters {
         &self.shared.counters
@@ -171,7 +177,7 @@ async fn accept(listener: TcpListener, target: SocketAddr, rule: watch::Sender<R
 }
 
 async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiver<Rule>, shared: Arc<Shared>) {
-    let Shared { counters, forward, backward } = &*shared;
+    let Shared { counters, forward, backward, close } = &*shared;
     if rule.borrow_and_update().forward.blocks() {
         Counters::add(&counters.hung, 1);
         swallow(near, &mut rule, counters).await;
@@ -196,6 +202,7 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
     };
     tokio::select! {
         () = both => {}
+        () = close.notified() => { Counters::add(&counters.torn, 1); }
         () = data_loss.must_reset(rule) => { Counters::add(&counters.torn, 1); }
     }
 }

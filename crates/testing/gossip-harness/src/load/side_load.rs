@@ -111,7 +111,7 @@ impl SideLoad {
         tasks.spawn(until_over(context.over.clone(), retries::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), failover::run(context.clone())));
         for kind in waits::Kind::ALL {
-            tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind)));
+            tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind, violations.clone())));
         }
         if let Some(rate) = context.link_rate {
             tasks.spawn(until_over(context.over.clone(), large_writes::run(context.clone(), rate, violations.clone())));

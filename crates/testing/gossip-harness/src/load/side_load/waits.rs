@@ -9,7 +9,8 @@ use gossip_client::{Client, Consistency, Error, Grant, Options, Reason, ShardSpe
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{Context, RETRY_DELAY, ensure_run};
+use super::{Context, RETRY_DELAY, Violations, ensure_run};
+use crate::faults::proxy::Link;
 use crate::record::recorder::Recorder;
 use crate::rng::Stream;
 
@@ -61,17 +62,25 @@ struct Round<'a> {
     holder: &'a Client,
     /// Waits for it, on connections of its own.
     waiter: Client,
+    /// A watcher's own links to the nodes. Other waiters have none.
+    links: &'a [Link],
     recorder: &'a Recorder,
+    violations: &'a Violations,
     run: String,
     /// Claims and acquires have separate queues.
     claims: bool,
 }
 
 /// Records one wait after another, forever.
-pub(super) async fn run(context: Context, kind: Kind) -> Result<()> {
+pub(super) async fn run(context: Context, kind: Kind, violations: Violations) -> Result<()> {
     let mut endpoints: Vec<String> = context.nodes.iter().map(|node| node.address.clone()).collect();
     let connect = |endpoints| Client::lazy_tls(endpoints, Options::tenant(TENANT), context.tls.clone());
     let holder = connect(endpoints.clone())?;
+    let mut links = Vec::new();
+    if matches!(kind, Kind::Change) {
+        links = context.open_links().await?;
+        endpoints = links.iter().map(|link| link.address().to_string()).collect();
+    }
     let mut rng = Stream::new(context.seed, &format!("wait-{}", kind.name()));
     for number in (0..RUNS).cycle() {
         // A watch stays at the first node that serves it.
@@ -79,7 +88,9 @@ pub(super) async fn run(context: Context, kind: Kind) -> Result<()> {
         let round = Round {
             holder: &holder,
             waiter: connect(endpoints.clone())?,
+            links: &links,
             recorder: &context.recorder,
+            violations: &violations,
             run: format!("{}-{number}", kind.name()),
             claims: rng.chance(50),
         };
@@ -100,7 +111,7 @@ impl Round<'_> {
         match kind {
             Kind::Shard if rng.chance(25) => self.expiry().await,
             Kind::Shard => self.release(rng).await,
-            Kind::Change => self.changes(rng.between(1, 16)).await,
+            Kind::Change => self.changes(rng.between(1, 16), rng).await,
             Kind::Timeout => self.timeout(Duration::from_millis(rng.between(200, 6_000))).await,
         }
     }
@@ -170,22 +181,42 @@ impl Round<'_> {
         Ok((due, matches!(refusal, Some(Reason::LeaseHeld | Reason::NoShardFree))))
     }
 
+    /// Makes one change, or two in quick succession, which a watch may combine.
+    async fn change_run(&self, rng: &mut Stream) -> Result<(), Error> {
+        let held = self.hold(SHORT_LEASE).await?;
+        if rng.chance(50) {
+            sleep(Duration::from_millis(*rng.pick(&[0, 5, 25]))).await;
+            // The lease may have expired.
+            let _ = self.holder.release(self.holder.op_id(), &self.run, &held.lease).await;
+        }
+        Ok(())
+    }
+
     /// Keeps one watch open for up to `count` changes, and times the last one.
-    async fn changes(&self, count: u64) -> Outcome {
+    async fn changes(&self, count: u64, rng: &mut Stream) -> Outcome {
         let (sender, mut seen) = watch::channel(0);
         let mut watch = self.waiter.watch_run(&self.run);
         let watching = async {
             while let Some(Ok(run)) = watch.next().await {
-                sender.send_replace(run.value.changed_at);
+                let change = run.value.changed_at;
+                let previous = sender.send_replace(change);
+                if change <= previous {
+                    self.violations
+                        .add(format!("a watch returned the change of entry {change} after that of {previous}"));
+                }
             }
             drop(sender);
             std::future::pending().await
         };
         let changing = async {
             let mut last = (0, false);
-            for _ in 0..count {
+            for number in 1..=count {
+                // The watch resumes only for its last change, so that one stream carries all the others.
+                if number == count {
+                    self.links.iter().for_each(Link::close_connections);
+                }
                 sleep(2 * SHORT_LEASE).await;
-                self.hold(SHORT_LEASE).await?;
+                self.change_run(rng).await?;
                 let change = self.holder.get_run(&self.run, Consistency::Linearizable).await?.value.changed_at;
                 let (due, slow) = (self.recorder.now(), self.after(SLOW));
                 last = (due, matches!(timeout(MAX_WAIT, seen.wait_for(|seen| *seen >= change)).await, Ok(Ok(_))));
