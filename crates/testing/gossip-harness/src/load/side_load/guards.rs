@@ -202,8 +202,10 @@ impl Attempt<'_> {
 
 /// Work under a guard. Dropping it records the time from its start to the last successful check.
 struct Section<'a> {
-    context: &'a Context,
+    guards: &'a Guards,
     guard: &'a LeaseGuard,
+    /// How long before the end of its lease the guard may give it up.
+    notice: Duration,
     call: Option<Call>,
     entered: i64,
     last_valid: i64,
@@ -213,15 +215,27 @@ struct Section<'a> {
 
 impl<'a> Section<'a> {
     fn enter(attempt: &Attempt<'a>, guard: &'a LeaseGuard) -> Self {
-        let context = &attempt.guards.context;
-        let recorder = &context.recorder;
+        let guards = attempt.guards;
+        let recorder = &guards.context.recorder;
         let lease = guard.lease();
         let value = Value::map([("run", guard.run()), ("shard", &lease.shard), ("worker", &lease.worker)]);
         let value = value.with("fence", i64::try_from(lease.fence).unwrap_or(i64::MAX));
         let call = Some(recorder.invoke(attempt.process, "section", value));
         let entered = recorder.now();
         let first_belief = guard.believed_until();
-        Section { context, guard, call, entered, last_valid: entered, first_belief, is_disconnected: false }
+        let notice = attempt.options.lease / 10;
+        Section { guards, guard, notice, call, entered, last_valid: entered, first_belief, is_disconnected: false }
+    }
+
+    /// A guard must keep trying to renew its lease until its notice is due. A delay can only make it seem later.
+    fn check_loss(&self) {
+        if self.guard.check() != Err(Lost::Unconfirmed) {
+            return;
+        }
+        let early = self.guard.believed_until().before(self.notice).since(Moment::now());
+        if !early.is_zero() {
+            self.guards.violations.add(format!("a guard gave up its lease {early:?} before its notice was due"));
+        }
     }
 
     async fn work_for(&mut self, time: Duration) -> Result<(), Lost> {
@@ -229,7 +243,7 @@ impl<'a> Section<'a> {
         while Instant::now() < end {
             sleep(CHECK_INTERVAL).await;
             // Read before the check, so that a stall between the two cannot lengthen the section.
-            let now = self.context.recorder.now();
+            let now = self.guards.context.recorder.now();
             self.guard.check()?;
             self.last_valid = now;
         }
@@ -239,7 +253,8 @@ impl<'a> Section<'a> {
 
 impl Drop for Section<'_> {
     fn drop(&mut self) {
-        let Context { recorder, events, .. } = self.context;
+        let Context { recorder, events, .. } = &self.guards.context;
+        self.check_loss();
         let belief = self.guard.believed_until();
         if belief > self.first_belief {
             events.add(Event::GuardRenewed);
