@@ -51,7 +51,7 @@ pub struct Context {
     pub seed: u64,
     /// The bytes per second of the narrowest links, if the schedule narrows them.
     pub link_rate: Option<u64>,
-    /// Whether to send writes that the nodes must forward.
+    /// Whether to check the effect of each write that the nodes must forward.
     pub forwards: bool,
     /// Becomes true when the load ends.
     pub over: watch::Receiver<bool>,
@@ -92,6 +92,7 @@ impl Violations {
 #[derive(Debug)]
 pub struct SideLoad {
     tasks: JoinSet<anyhow::Result<()>>,
+    context: Context,
     guards: Guards,
     lists_pages: bool,
     violations: Violations,
@@ -118,10 +119,12 @@ impl SideLoad {
         }
         if context.forwards {
             tasks.spawn(until_over(context.over.clone(), forwarded::run(context.clone(), violations.clone())));
+        } else {
+            tasks.spawn(until_over(context.over.clone(), forwarded::probe_forever(context.clone())));
         }
         // The large run would raise the bound on the stored data in every quiet phase.
         let lists_pages = Stream::new(context.seed, "pages").chance(50);
-        SideLoad { tasks, guards, lists_pages, violations }
+        SideLoad { tasks, context: context.clone(), guards, lists_pages, violations }
     }
 
     /// Waits for the tasks, and runs the final checks with `client` if the cluster is available. Returns the violations and the
@@ -130,6 +133,7 @@ impl SideLoad {
         let mut errors = join_all(self.tasks).await;
         if let Some(client) = client {
             errors.extend(self.guards.check_runs(client).await.err());
+            errors.extend(forwarded::check_recovery(&self.context, &self.violations).await.err());
             if self.lists_pages {
                 errors.extend(pages::check(client, &self.violations).await.err().map(Into::into));
             }

@@ -1,7 +1,7 @@
 //! Sends writes that the nodes must forward to the leader, and checks that each response tells the truth.
 //!
 //! Each write creates a new run, and is sent once. The run must then exist after a success, and must not exist after a
-//! definite failure.
+//! definite failure. After the faults, every node must be able to forward a write.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,11 +18,66 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Endpoint;
 
 use super::{Context, RETRY_DELAY, Violations};
+use crate::load::workload::NodeAddress;
 
 const TENANT: &str = "forwarded";
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Long enough for a node to notice that the leader has gone.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Without fault points, the writes are rarer and change nothing, so that the state does not grow.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a node is tried after the faults.
+const FINAL_PROBES: usize = 20;
+const PROBED_RUN: &str = "probed";
+
+/// Keeps every node forwarding while the leader changes.
+pub(super) async fn probe_forever(context: Context) -> Result<()> {
+    let dialer = dialer(context.certs.as_deref())?;
+    for node in context.nodes.iter().cycle() {
+        sleep(PROBE_INTERVAL).await;
+        probe(&context, &dialer, node).await?;
+    }
+    Ok(())
+}
+
+/// The faults must have ended.
+pub(super) async fn check_recovery(context: &Context, violations: &Violations) -> Result<()> {
+    let dialer = dialer(context.certs.as_deref())?;
+    for node in &context.nodes {
+        let mut tries = 1;
+        while let Some(problem) = probe(context, &dialer, node).await? {
+            if tries == FINAL_PROBES {
+                violations.add(format!("S6: after the faults, {} cannot forward a write: {problem}", node.name));
+                return Ok(());
+            }
+            tries += 1;
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+/// Returns why a write through this node did not reach the log, if it did not.
+async fn probe(context: &Context, dialer: &Dialer, node: &NodeAddress) -> Result<Option<String>> {
+    Ok(match create_through(context, dialer, node, PROBED_RUN).await? {
+        Some(outcome) => outcome.err().map(|error| error.reason).filter(|reason| reason != "RUN_EXISTS"),
+        None => Some("no response".into()),
+    })
+}
+
+/// `None` if the node does not respond.
+async fn create_through(
+    context: &Context,
+    dialer: &Dialer,
+    node: &NodeAddress,
+    run: &str,
+) -> Result<Option<Result<(), ErrorDetail>>> {
+    let op_id = context.client.op_id().to_string();
+    let request = CreateRunRequest { tenant: TENANT.into(), run: run.into(), op_id, ..Default::default() };
+    let endpoint = Endpoint::from_shared(format!("http://{}", node.address))?;
+    Ok(timeout(TIMEOUT, send(dialer, &endpoint, request)).await.ok().flatten())
+}
 
 pub(super) async fn run(context: Context, violations: Violations) -> Result<()> {
     let dialer = dialer(context.certs.as_deref())?;
@@ -30,10 +85,7 @@ pub(super) async fn run(context: Context, violations: Violations) -> Result<()> 
     for (number, node) in context.nodes.iter().cycle().enumerate() {
         sleep(INTERVAL).await;
         let run = format!("run-{number}");
-        let op_id = reader.op_id().to_string();
-        let request = CreateRunRequest { tenant: TENANT.into(), run: run.clone(), op_id, ..Default::default() };
-        let endpoint = Endpoint::from_shared(format!("http://{}", node.address))?;
-        let Ok(Some(outcome)) = timeout(TIMEOUT, send(&dialer, &endpoint, request)).await else { continue };
+        let Some(outcome) = create_through(&context, &dialer, node, &run).await? else { continue };
         let node = &node.name;
         match (outcome, exists(&reader, &run).await) {
             (Ok(()), false) => violations.add(format!("S8: {node} acknowledged a forwarded write that was lost")),
