@@ -22,6 +22,9 @@ const LIMITS: [(&str, &str, [u64; 2]); 2] =
 const DEFAULT_PIECE: u64 = 512 << 10;
 const DEFAULT_SNAPSHOT_ENTRIES: u64 = 50_000;
 
+/// Half of the default. With less, a busy machine would cause elections that the checker cannot attribute to it.
+const SHORT_ELECTION_TIMEOUT_MS: u64 = 100;
+
 /// The values for all nodes of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tuning {
@@ -33,6 +36,8 @@ pub struct Tuning {
     pub threads: u64,
     /// The value of each of [`LIMITS`]. If it is empty, they have their defaults.
     limits: Vec<u64>,
+    /// `None` for the default.
+    election_timeout_ms: Option<u64>,
 }
 
 impl Tuning {
@@ -45,6 +50,7 @@ impl Tuning {
             variable: settings.join(","),
             threads: *rng.pick(&[1, 1, 3]),
             limits: Vec::new(),
+            election_timeout_ms: None,
         }
     }
 
@@ -63,19 +69,30 @@ impl Tuning {
         tuning
     }
 
+    /// Shortens the election timeout for a quarter of the seeds. A longer one would exceed the bounds of availability.
+    #[must_use]
+    pub fn with_election_timeout(self, seed: u64) -> Self {
+        let is_short = Stream::new(seed, "election-timeout").chance(25);
+        Tuning { election_timeout_ms: is_short.then_some(SHORT_ELECTION_TIMEOUT_MS), ..self }
+    }
+
     /// The node's variables for everything but `snapshot_entries`. Earlier releases ignore those that they do not know.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let mut variables =
             vec![("GOSSIP_TUNING", self.variable.clone()), ("GOSSIP_THREADS", self.threads.to_string())];
         variables.extend(LIMITS.iter().zip(&self.limits).map(|((_, name, _), value)| (*name, value.to_string())));
+        variables.extend(self.election_timeout_ms.map(|value| ("GOSSIP_ELECTION_TIMEOUT_MS", value.to_string())));
         variables
     }
 }
 
 impl fmt::Display for Tuning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tuning { snapshot_entries, variable, threads, limits } = self;
+        let Tuning { snapshot_entries, variable, threads, limits, election_timeout_ms } = self;
         write!(f, "--snapshot-entries {snapshot_entries} --threads {threads} --tuning {variable}")?;
+        if let Some(value) = election_timeout_ms {
+            write!(f, " --election-timeout-ms {value}")?;
+        }
         LIMITS.iter().zip(limits).try_for_each(|((flag, ..), value)| write!(f, " {flag} {value}"))
     }
 }

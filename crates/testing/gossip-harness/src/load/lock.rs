@@ -10,6 +10,7 @@ use gossip_check::history::Value;
 use tokio::sync::watch;
 
 use crate::load::gossipctl::{self, Script, Settings, failure};
+use crate::rng::Stream;
 
 /// The planted bug in which the set's storage accepts any fence. It needs no special build.
 pub const IGNORES_FENCE: &str = "lock-ignores-fence";
@@ -19,6 +20,10 @@ const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gos
 const SET: &str = "set.txt";
 
 const CONTENDERS: i64 = 3;
+/// The usual lease and the shortest one. With the default, one killed holder would block the lock for most of a run.
+const LEASES: [&str; 2] = ["2s", "1s"];
+/// The default of `--timeout`, and one that is shorter than an election.
+const TIMEOUTS: [&str; 2] = ["10s", "200ms"];
 
 /// An element for which the script injects no fault, and which no other update has.
 const FINAL_ELEMENT: i64 = 0;
@@ -63,7 +68,10 @@ impl Set {
         let wait = if is_final { "20s" } else { "5s" };
         let environment = self.settings.environment_of(usize::try_from(element).unwrap_or_default());
         let element = element.to_string();
-        let flags = ["lock", "set", "--lease", "2s", "--wait", wait];
+        let mut rng = Stream::new(self.settings.seed, &format!("lock-{element}"));
+        let lease = if is_final { LEASES[0] } else { *rng.pick(&LEASES) };
+        let timeout = if is_final { TIMEOUTS[0] } else { *rng.pick(&TIMEOUTS) };
+        let flags = ["--timeout", timeout, "lock", "set", "--lease", lease, "--wait", wait];
         let command = [&flags[..], &self.script.command(&[&self.file, &element, mode])].concat();
         let Output { status, stdout, stderr } = match self.settings.run_in(environment, &command).await {
             Ok(output) => output,

@@ -29,6 +29,8 @@ const FINAL_ITEMS: u64 = 7;
 const MIN_WORKERS: usize = 2;
 const MAX_WORKERS: usize = 4;
 
+/// The default of `--grace`, which outlasts the lease, and one that is just long enough for a handoff.
+const GRACES: [&str; 2] = ["10s", "2s"];
 /// The time between two changes. Every second one concerns a worker.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -119,7 +121,8 @@ impl Pool {
     fn start_worker(&mut self) -> Result<()> {
         self.started += 1;
         let name = format!("w{}", self.started);
-        let flags = ["work", POOL, "--worker", &name, "--lease", "2s", "--grace", "2s"];
+        let grace = *Stream::new(self.settings.seed, &name).pick(&GRACES);
+        let flags = ["work", POOL, "--worker", &name, "--lease", "2s", "--grace", grace];
         let command = [&flags[..], &self.script.command(&[&self.journal, "{}"])].concat();
         let worker = self.settings.start(self.started, &name, &command, JOURNAL)?;
         self.record("start-worker", &name);

@@ -124,7 +124,7 @@ impl Run {
             tls: spec.tls,
             records_syncs: self.schedule.records_syncs(),
             fault_points: self.schedule.arms_points(),
-            tuning: spec.tuning(),
+            tuning: spec.local_tuning(),
             backup: None,
             logs,
         };
@@ -151,7 +151,7 @@ impl Run {
         let (coverage, mut checkers) = (stage.coverage.clone(), std::mem::take(&mut stage.checkers));
         let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
         store.put("executed.edn", Ok(executed.to_edn()));
-        diagnostics.notes.push(format!("tuning: {}", spec.tuning()));
+        diagnostics.notes.push(format!("tuning: {}", spec.local_tuning()));
         let Measured { periods: starved, delays } = monitor.finish();
         let starvation = starvation::in_history(&starved, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));

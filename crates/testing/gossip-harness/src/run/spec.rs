@@ -286,6 +286,13 @@ impl Spec {
         if self.planner.tests_limits() { Tuning::draw_with_limits(self.seed) } else { Tuning::draw(self.seed) }
     }
 
+    /// Like [`Spec::tuning`], with the election timeout of a local run. That varies only under `combined`, because
+    /// other runs have long periods in which the leader must be stable, which is promised only for the default.
+    pub fn local_tuning(&self) -> Tuning {
+        let varies = self.planner.tests_limits() && self.nemesis == Nemesis::Combined;
+        if varies { self.tuning().with_election_timeout(self.seed) } else { self.tuning() }
+    }
+
     /// The planner version that repeats this run. With a stored schedule, it still selects the tuning.
     pub fn named_planner(&self) -> Option<u32> {
         self.planner.version_for(self.nemesis).filter(|_| self.replay.is_none() || self.planner.tests_limits())

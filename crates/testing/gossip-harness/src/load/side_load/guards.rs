@@ -12,8 +12,8 @@ use anyhow::Result;
 use gossip_check::history::Value;
 use gossip_client::clock::Moment;
 use gossip_client::{
-    Client, Consistency, Cursor, Error, Failure, Finish, LeaseGuard, LeaseOptions, Lost, RunStatus, Shard, ShardSpec,
-    ShardStatus,
+    Client, Consistency, Cursor, Error, Failure, Finish, LeaseGuard, LeaseOptions, Lost, Options, RunStatus, Shard,
+    ShardSpec, ShardStatus,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -31,6 +31,8 @@ const KEYS: u8 = 8;
 const TIME_PER_KEY: Duration = Duration::from_millis(150);
 /// How often a holder checks its guard.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// The extreme value of a client's timeout. It expires under any fault, and sometimes without one.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(25);
 /// The first worker's process number in the history. The workload's own process numbers stay below it.
 const FIRST_PROCESS: i64 = 900_000_000;
 
@@ -62,6 +64,10 @@ impl Guards {
     /// Works on one run after another, forever.
     pub(super) async fn work(self, number: usize) -> Result<()> {
         let client = self.context.client.for_tenant(TENANT);
+        let defaults = Options::tenant(TENANT);
+        let impatient = Options { attempt: SHORT_TIMEOUT, deadline: 2 * SHORT_TIMEOUT, ..defaults.clone() };
+        let connect = |options| Client::lazy_tls(client.endpoints().to_vec(), options, self.context.tls.clone());
+        let clients = [client.clone(), connect(defaults)?, connect(impatient)?];
         let name = format!("g{number}");
         let names = self.context.nodes.iter().map(|node| &node.name);
         let links: Vec<_> = names.zip(self.context.open_links().await?).collect();
@@ -86,10 +92,11 @@ impl Guards {
                 forward: *rng.pick(&[LinkState::Drop, LinkState::Drop, LinkState::Pass]),
                 backward: LinkState::Drop,
             };
+            let unpinned = rng.pick(&clients);
             // A client that follows redirects would bypass the link, so this one is pinned to the leader.
             let leader = if rng.chance(40) { client.status().await.ok().map(|status| status.leader) } else { None };
             let link = links.iter().find(|(node, _)| Some(*node) == leader.as_ref()).map(|(_, link)| link);
-            let client = link.map_or_else(|| client.clone(), |link| client.pinned(&link.address().to_string()));
+            let client = link.map_or_else(|| unpinned.clone(), |link| client.pinned(&link.address().to_string()));
             let attempt = Attempt {
                 guards: &self,
                 process: FIRST_PROCESS + number as i64,
