@@ -45,8 +45,22 @@ const QUIET_TIME: Duration = Duration::from_secs(10);
 
 /// How long a worker may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the commands of a killed worker may run: many leases, so that a busy machine cannot be the cause.
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Each round has all of these in a random order, so that a short run misses none.
+const CHANGES: [Change; 5] = [Change::Start, Change::Start, Change::Stop, Change::Kill, Change::Pause];
 
-/// Changes the pool until `over` becomes true, and then reads the owners and the journal. Returns the panics of `gossipctl`.
+/// What happens to a worker.
+#[derive(Clone, Copy)]
+enum Change {
+    Start,
+    Stop,
+    Kill,
+    Pause,
+}
+
+/// Changes the pool until `over` becomes true, and then reads the owners and the journal. Returns the failures of
+/// `gossipctl` that the history does not show.
 ///
 /// # Errors
 /// The pool could not be created, a file could not be used, or a process could not be started.
@@ -59,6 +73,7 @@ pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<
         settings,
         workers: BTreeMap::new(),
         started: 0,
+        changes: Vec::new(),
         panics: Vec::new(),
     };
     pool.create(&over).await?;
@@ -88,6 +103,8 @@ struct Pool {
     workers: BTreeMap<String, Supervised>,
     /// How many workers have been started.
     started: usize,
+    /// The rest of the current round.
+    changes: Vec<Change>,
     panics: Vec<String>,
 }
 
@@ -144,15 +161,21 @@ impl Pool {
     async fn change_workers(&mut self) -> Result<()> {
         let names: Vec<String> = self.workers.keys().cloned().collect();
         let name = self.random.pick(&names);
-        match self.random.below(5) {
-            0 => self.pause_worker(name).await?,
-            1 | 2 if names.len() < MAX_WORKERS => self.start_worker()?,
-            _ if names.len() <= MIN_WORKERS => self.start_worker()?,
-            3 => {
+        if self.changes.is_empty() {
+            self.changes = CHANGES.to_vec();
+            self.random.shuffle(&mut self.changes);
+        }
+        match self.changes.pop() {
+            Some(Change::Pause) => self.pause_worker(name).await?,
+            Some(Change::Start) if names.len() < MAX_WORKERS => self.start_worker()?,
+            Some(Change::Kill) => {
                 self.record("kill-worker", name);
                 self.workers.remove(name);
             }
             _ => self.stop_worker(name).await,
+        }
+        if self.workers.len() < MIN_WORKERS {
+            self.start_worker()?;
         }
         Ok(())
     }
@@ -227,10 +250,23 @@ impl Pool {
             self.stop_worker(&name).await;
         }
         self.read_owners(OBSERVATION).await?;
-        self.workers.clear();
+        self.kill_all().await?;
         let call = self.settings.recorder.invoke(self.process, "read-journal", Value::map([("final?", true)]));
         let journal = self.settings.read(JOURNAL)?;
         call.ok(|value| value.with("lines", journal.lines().collect::<Vec<_>>()));
+        Ok(())
+    }
+
+    /// Kills the workers. Their supervisors must then stop all commands.
+    async fn kill_all(&mut self) -> Result<()> {
+        self.workers.clear();
+        let deadline = Instant::now() + ORPHAN_TIMEOUT;
+        while let Some((item, worker)) = self.observe().await?.first() {
+            if Instant::now() > deadline {
+                self.panics.push(format!("S1: {item} still runs {ORPHAN_TIMEOUT:?} after {worker} was killed"));
+                break;
+            }
+        }
         Ok(())
     }
 
