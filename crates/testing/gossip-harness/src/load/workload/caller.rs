@@ -215,9 +215,11 @@ impl Caller {
         let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             for _ in 0..MAX_RETRIES {
+                let permit = duplicates.resend_permit().await;
                 let call = invoke(duplicates.process());
                 let resender = resender.try_lock();
                 let answer = with_place(request(resender.as_deref().unwrap_or(&client).clone())).await;
+                drop(permit);
                 // One attempt may be rejected while another is still on its way.
                 let is_open = answer.0.as_ref().is_err_and(|error| !error.definite);
                 if note(&recorder, call, answer) && !is_open {

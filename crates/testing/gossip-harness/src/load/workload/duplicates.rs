@@ -8,10 +8,15 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 
 /// The first process number for duplicates. Workers' process numbers are lower.
 pub(super) const FIRST_PROCESS: i64 = 1_000_000_000;
+
+/// How many unanswered calls are resent at once. An outage leaves hundreds. On a busy machine, resending them all
+/// overloads the harness and its proxies, so that the outage never ends.
+const PARALLEL_RESENDS: usize = 12;
 
 /// The state and counters of the fault. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +29,16 @@ struct State {
     answered: AtomicU64,
     processes: AtomicI64,
     tasks: Mutex<JoinSet<()>>,
+    resends: Resends,
+}
+
+#[derive(Debug)]
+struct Resends(Semaphore);
+
+impl Default for Resends {
+    fn default() -> Self {
+        Resends(Semaphore::new(PARALLEL_RESENDS))
+    }
 }
 
 impl Duplicates {
@@ -45,6 +60,11 @@ impl Duplicates {
     /// A new process number for one duplicate.
     pub(super) fn process(&self) -> i64 {
         FIRST_PROCESS + self.0.processes.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Waits until one more unanswered call may be resent.
+    pub(super) async fn resend_permit(&self) -> SemaphorePermit<'_> {
+        self.0.resends.0.acquire().await.expect("the semaphore is never closed")
     }
 
     pub(super) fn note_sent(&self) {
