@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use gossip_core::consensus::Role;
+
 use super::{Event, World};
 use crate::faults::Fault;
 use crate::faults::permanent::Failure;
@@ -69,14 +71,22 @@ impl World {
             Target::Leader => self.leader().unwrap_or(number % nodes),
         };
         let is_outside = |place: &usize| self.liveness.faulty.contains(place) || self.needs_replacement(*place);
-        let minority: Vec<usize> = (0..nodes).filter(is_outside).collect();
-        let fits = minority.contains(&wanted) || minority.len() < (nodes - 1) / 2;
+        let mut minority: Vec<usize> = (0..nodes).filter(is_outside).collect();
+        // A promotion that only the leader knows of does not give the majority another vote.
+        let learners = (0..nodes).filter(|place| !is_outside(place) && self.is_learner(*place));
+        let largest = (nodes - 1) / 2;
+        minority.extend(learners.take(largest.saturating_sub(minority.len())));
+        let fits = minority.contains(&wanted) || minority.len() < largest;
         let place = if fits { wanted } else { minority[number % minority.len()] };
         self.liveness.faulty.insert(place);
         if failure == Failure::Crash {
             self.liveness.crashed.insert(place);
         }
         place
+    }
+
+    fn is_learner(&self, place: usize) -> bool {
+        self.machines[place].process.as_ref().is_some_and(|process| process.group.status().role == Role::Learner)
     }
 
     /// Cuts or restores the links of fault `number`, and schedules the opposite.
