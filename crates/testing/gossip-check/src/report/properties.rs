@@ -119,8 +119,12 @@ fn row(verdict: &Verdict, name: &str, ids: &[Invariant]) -> Row {
 fn reason(verdict: &Verdict, id: Invariant, status: Status) -> Option<String> {
     let diagnostics = &verdict.diagnostics;
     let no_scan = diagnostics.notes.iter().chain(&diagnostics.harness).find_map(|note| note.strip_prefix(NO_SCAN));
+    let has_stopped_early = linearizability(verdict).status == Status::Fail;
     let reason = match (status, id) {
         (Status::Pass | Status::Fail, _) => return None,
+        (_, Invariant::S3 | Invariant::S4 | Invariant::S5) if has_stopped_early => {
+            "no call tested it before the first violation in its run"
+        }
         (_, Invariant::S3) => "no request went to an ended shard or run",
         (_, Invariant::S4) => "no shard was split",
         (_, Invariant::S9) => no_scan.unwrap_or("the history has no finished scan"),
