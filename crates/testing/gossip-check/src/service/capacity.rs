@@ -146,7 +146,22 @@ impl Run {
             Mutation::SetRunLimit { .. } | Mutation::SetRunRetention { .. } => {
                 self.op_log.run_operations >= RUN_OPERATIONS
             }
-            _ => false,
+            // Repeating these cannot grow a run, or a quota limits them.
+            Mutation::CreateRun { .. }
+            | Mutation::StartRun
+            | Mutation::CompleteRun
+            | Mutation::FailRun { .. }
+            | Mutation::CancelRun { .. }
+            | Mutation::DeleteRun
+            | Mutation::Unpark { .. }
+            | Mutation::Skip { .. }
+            | Mutation::SetQuotas(_)
+            | Mutation::Tick { .. }
+            | Mutation::RemoveItems { .. }
+            | Mutation::LeavePool { .. }
+            | Mutation::Register { .. }
+            | Mutation::CreatePool { .. }
+            | Mutation::AddItems { .. } => false,
         };
         let can_wait = || self.has_level_4 && self.kind == Kind::Plain && self.leased(entry.at) > 0;
         fails.then(|| match mutation {

@@ -75,7 +75,27 @@ impl Run {
                 let inherited = parent.cursor.as_ref().filter(|_| matches!(write, Write::SplitReplace { .. }));
                 children.len() * SHARD + children.iter().map(Range::bytes).sum::<usize>() + of_cursor(inherited)
             }),
-            mutation => self.new_items(mutation).map(|item| of_root(&item.root())).sum(),
+            Mutation::CreatePool { .. } | Mutation::AddItems { .. } | Mutation::Lock { .. } => {
+                self.new_items(mutation).map(|item| of_root(&item.root())).sum()
+            }
+            // No byte quota applies to these, apart from a new run.
+            Mutation::CreateRun { .. }
+            | Mutation::StartRun
+            | Mutation::CompleteRun
+            | Mutation::FailRun { .. }
+            | Mutation::CancelRun { .. }
+            | Mutation::DeleteRun
+            | Mutation::Unpark { .. }
+            | Mutation::Skip { .. }
+            | Mutation::SetQuotas(_)
+            | Mutation::Tick { .. }
+            | Mutation::RemoveItems { .. }
+            | Mutation::LeavePool { .. }
+            | Mutation::Acquire { .. }
+            | Mutation::Claim { .. }
+            | Mutation::SetRunLimit { .. }
+            | Mutation::SetRunRetention { .. }
+            | Mutation::JoinPool { .. } => 0,
         };
         (shards + if is_new { RUN + self.metadata_bytes } else { 0 }) as u64
     }

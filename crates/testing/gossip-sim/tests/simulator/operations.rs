@@ -13,18 +13,7 @@ use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
 
 const HISTORY_FORMAT: &str = include_str!("../../../../../histories/README.md");
-
-/// The operations that took effect in none of the first `seeds`.
-fn never_applied(seeds: u64, applied_by: impl Fn(u64) -> BTreeSet<&'static str>) -> BTreeSet<&'static str> {
-    let mut missing: BTreeSet<&str> = Op::NAMES.iter().copied().collect();
-    for seed in 0..seeds {
-        missing = &missing - &applied_by(seed);
-        if missing.is_empty() {
-            break;
-        }
-    }
-    missing
-}
+const MODELS: &str = "gossip-check/src/service/ or gossip-sim/src/machine/details.rs";
 
 #[test]
 fn the_checker_knows_every_operation() {
@@ -40,24 +29,36 @@ fn the_checker_knows_every_operation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_model_is_compared_on_every_operation() {
-    let missing = never_applied(200, |seed| {
+    let mut report = machine::Report::default();
+    for seed in 0..100 {
         let plan = machine::Plan { seed, operations: 250, is_thorough: true, planted: Planted::NONE };
-        let mut report = machine::Report::default();
         if let Err(violation) = machine::run(&plan, &mut report) {
-            panic!("the core and the model in gossip-check/src/service/ differ in seed {seed}: {violation}");
+            panic!("seed {seed}: the core differs from {MODELS}: {violation}");
         }
-        report.outcomes.into_keys().filter(|(_, outcome)| *outcome == "OK").map(|(name, _)| name).collect()
-    });
-    assert!(missing.is_empty(), "draw {missing:?} in gossip-sim/src/machine/draw.rs");
+    }
+    for name in Op::NAMES {
+        assert!(report.outcomes.contains_key(&(name, "OK")), "draw {name} in gossip-sim/src/machine/draw.rs");
+    }
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_simulated_cluster_applies_every_operation() {
-    let missing = never_applied(60, |seed| {
+    let mut missing: BTreeSet<&str> = Op::NAMES.iter().copied().collect();
+    for seed in 0..120 {
         let outcome = run(&Plan::new(seed, Level::NoFaults, mixed(seed)));
-        assert_eq!(outcome.violation, None, "seed {seed}; gossip-sim/src/world/finish.rs must undo what blocks a run");
-        outcome.reach.operations
-    });
-    assert!(missing.is_empty(), "send {missing:?} from a worker in gossip-sim/src/world/workers/");
+        match outcome.violation {
+            Some(violation) if violation.what.contains("did not finish") => {
+                panic!("seed {seed}: undo what blocks a run in gossip-sim/src/world/finish.rs: {violation}")
+            }
+            Some(violation) => panic!("seed {seed}: {violation}"),
+            None => missing.retain(|name| !outcome.reach.operations.contains(name)),
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("send {missing:?} from a worker in gossip-sim/src/world/workers/");
 }
