@@ -84,7 +84,7 @@ mod mutants {
     /// About one normal-length seed in a hundred finds this bug at fault level 2.
     #[test]
     fn a_reused_read_context_causes_a_stale_read() {
-        for seed in [23, 233, 309] {
+        for seed in [233, 309, 357] {
             let plan = Plan::new(seed, CommonFaults, Length::Normal);
             assert_eq!(run(&plan).violation, None, "{plan}");
             let violation = run(&Plan { planted: M::ReadContextReused.into(), ..plan }).violation;
