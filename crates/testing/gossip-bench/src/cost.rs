@@ -1,5 +1,5 @@
-//! The instructions and system calls of one commit. Unlike times, they hardly depend on the
-//! machine's load, so they can show a change of a few percent.
+//! The instructions and system calls of one commit. They depend on the machine's load far less than
+//! times do.
 
 mod valgrind;
 
