@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use gossip_core::consensus::{Change, Member, Role};
 
 use crate::config::Settings;
-use crate::driver::Handle;
+use crate::driver::{Handle, StatusPage};
 use crate::transport::{Addresses, Local, node_id_at};
 
 const LOG_TARGET: &str = "gossip_worker::moves";
@@ -33,12 +33,12 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
     loop {
         ticker.tick().await;
         let Some(page) = core.status().await else { return };
-        if page.status.leader.is_some() {
+        let seeds = &settings.cluster.seeds;
+        if page.status.leader.is_some() && (seeds.is_empty() || reaches_leader(&page, &local, &addresses).await) {
             last_leader = Instant::now();
         }
         let leads = page.status.role == Role::Leader;
         let is_leaderless = last_leader.elapsed() >= LEADERLESS_TIMEOUT;
-        let seeds = &settings.cluster.seeds;
         if is_leaderless && !seeds.is_empty() {
             let known = page.members.nodes.iter().find(|member| member.id == local.id);
             let is_there = match known {
@@ -88,6 +88,18 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
                 }
             }
         }
+    }
+}
+
+/// A node may hear from a leader whose new address it does not know, and then cannot respond.
+async fn reaches_leader(page: &StatusPage, local: &Local, addresses: &Addresses) -> bool {
+    if page.status.ready || page.status.role == Role::Leader {
+        return true;
+    }
+    match page.members.nodes.iter().find(|member| Some(member.id) == page.status.leader) {
+        Some(leader) => node_id_at(&addresses.of(leader), local).await == Ok(leader.id),
+        // A new node has no member list until its first snapshot.
+        None => true,
     }
 }
 

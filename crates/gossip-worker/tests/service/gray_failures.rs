@@ -76,7 +76,10 @@ async fn stale_names_are_used_while_they_work_and_never_recorded() {
 
     cluster.nodes.iter_mut().for_each(Node::kill);
     rotate(1);
-    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    // The others find the last node, and elect a leader, before it begins to look for them.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    cluster.nodes[2].start();
     cluster.ready().await;
     // The leader looks for new addresses twice a second.
     tokio::time::sleep(Duration::from_secs(1)).await;
