@@ -90,8 +90,8 @@ fn every_report_lists_the_eight_properties() {
         ("Fences and exclusivity (S1, S2)", "FAIL|2|"),
         ("Gossip convergence (G1)", "not checked|0|the history has no gossip views"),
         ("Gossip speed, O(log n) (G2)", "not checked|0|no bound applies"),
-        ("Terminal states (S3)", "not checked|0|no request went to an ended shard"),
-        ("Split coverage (S4)", "not checked|0|no shard was split"),
+        ("Terminal states (S3)", "not checked|0|no call tested it before the first violation"),
+        ("Split coverage (S4)", "not checked|0|no call tested it before the first violation"),
         ("Exactly-once commit (S9)", "not checked|0|the nodes share no folder"),
         ("No missed or duplicate secret (S9)", "not checked|0|the nodes share no folder"),
     ] {
