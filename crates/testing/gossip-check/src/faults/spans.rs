@@ -154,7 +154,8 @@ pub(crate) fn affected(op: &Op) -> Vec<Name<'_>> {
     let listed = op.value.get("nodes").and_then(Value::items).unwrap_or_default().iter();
     let clocks = op.value.as_map().into_iter().flat_map(|clocks| clocks.iter());
     let skewed = clocks.filter(|(_, clock)| clock.get("rate-ppm").or(clock.get("wall-ms")).is_some());
-    let named = listed.chain(skewed.map(|(node, _)| node)).filter(|node| node.as_str().is_some()).map(name);
+    // The keys of a map are strings in Jepsen, and keywords in the local tier.
+    let named = listed.chain(skewed.map(|(node, _)| node)).filter(|node| node.name().is_some()).map(name);
     targets(op).into_iter().chain(named).chain(partitioned).collect()
 }
 
@@ -214,5 +215,6 @@ mod tests {
             "stop-partition",
         ];
         assert_eq!(found(&steps), ["partition n2 0-4", "skew n1 1-99", "slow-sync n3 2-99", "upgrade n1 3-3"]);
+        assert_eq!(found(&["skew :value {:n1 {:wall-ms 5}}", "reset-clock"]), ["skew n1 0-1"]);
     }
 }

@@ -99,11 +99,6 @@ impl Coverage {
         self.add(rpc, Some(self.recorder.now()));
     }
 
-    /// Like [`Coverage::checked`], for a caller that knows that a fault is active.
-    pub fn checked_under_fault(&self, rpc: &'static str) {
-        self.add(rpc, None);
-    }
-
     /// Counts a reason.
     pub fn saw(&self, reason: &errors::Reason) {
         self.add(reason.name, None);

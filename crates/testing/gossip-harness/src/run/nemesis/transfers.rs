@@ -34,7 +34,7 @@ impl Nemesis {
         // Invariant A5 allows an election after a custom step.
         self.recorder.nemesis(Fault::Custom.start(), edn("{:name :transfer :nodes [] :effects []}"), None);
         match timeout(STEP_TIMEOUT_UNDER_FAULTS, cluster.transfer_leadership()).await {
-            Ok(Some(Ok(()))) => transfers.coverage.checked_under_fault(TRANSFER),
+            Ok(Some(Ok(()))) => transfers.coverage.checked(TRANSFER),
             Ok(Some(Err(violation))) => transfers.violations.push(violation),
             Ok(None) | Err(_) => {}
         }
