@@ -1,14 +1,14 @@
 //! Invariant A5, a stable leader: neither load nor uniformly narrow links cause an election.
 //!
 //! Two consecutive reports of a node must have the same term if no other fault was active between them, or in the 5 s
-//! before. Every custom step counts as a fault, because it may request a transfer. An election is not judged if the
-//! machine delayed a thread shortly before: it may have delayed the leader too.
+//! before. Clock skew and duplicated requests do not count as faults. Every custom step does, because it may request a
+//! transfer. An election is not judged if the machine delayed a thread shortly before: it may have delayed the leader.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use super::a2;
-use crate::availability::health::Health;
+use crate::availability::health::{Health, impairs};
 use crate::facts::Facts;
 use crate::faults::Fault;
 use crate::faults::spans::Span;
@@ -75,7 +75,7 @@ fn any_between(periods: &[RangeInclusive<i64>], from: i64, to: i64) -> bool {
 
 /// The period in which this fault can explain an election.
 fn unsettled_by(span: &Span<'_>, health: &Health<'_>) -> Option<RangeInclusive<i64>> {
-    let affects_nodes = span.node.is_some() || span.fault == Fault::Custom;
+    let affects_nodes = impairs(span) || span.fault == Fault::Custom;
     // A sync that is in progress outlasts the fault.
     let end = health.votes_from(span).saturating_add(span.sync_delay().unwrap_or(0));
     (affects_nodes && span.link_rate().is_none()).then(|| span.from..=end.saturating_add(SETTLING))

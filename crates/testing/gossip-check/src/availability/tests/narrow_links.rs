@@ -40,7 +40,8 @@ const FAIL: (Validity, usize) = (Validity::False, 1);
 
 #[test]
 fn an_election_fails_unless_a_node_had_a_fault() {
-    for history in [History::default(), narrow(), with("pause :value {:workers [1]}")] {
+    let skewed = with("skew :value {:n1 {:wall-ms 5}}");
+    for history in [History::default(), narrow(), skewed, with("pause :value {:workers [1]}")] {
         assert_eq!([NEVER, 3_000].map(|at| history.clone().polled(at).a5(Options::default())), [PASS, FAIL]);
     }
     assert_eq!(with(KILL_ONE).polled(15_000).a5(Options::default()), UNKNOWN);
