@@ -8,6 +8,17 @@ use gossip_client::Error;
 
 use crate::record::clock::Clock;
 
+/// The first process number of each load that runs beside the workload, whose own numbers are lower. The compiler
+/// rejects two loads with the same number.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FirstProcess {
+    Guards = 900_000_000,
+    Waits = 950_000_000,
+    Failover = 960_000_000,
+    LargeWrites = 970_000_000,
+    Duplicates = 1_000_000_000,
+}
+
 /// Collects operations from all workers and the nemesis. Clones share one history.
 #[derive(Clone, Debug)]
 pub struct Recorder {

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::{Context, RETRY_DELAY, ensure_run, release_nothing};
 use crate::faults::proxy::{LinkState, Rule};
+use crate::record::recorder::FirstProcess;
 use crate::rng::Stream;
 
 const TENANT: &str = "failover";
@@ -18,8 +19,6 @@ const RUN: &str = "written";
 /// The shards are used in turn, so that each lease has expired before the next request for it.
 const SHARDS: u8 = 8;
 const LEASE: Duration = Duration::from_millis(300);
-/// The process number in the history, above those of the other waits.
-const PROCESS: i64 = 960_000_000;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(context: Context) -> Result<()> {
@@ -46,7 +45,11 @@ pub(super) async fn run(context: Context) -> Result<()> {
 }
 
 async fn time_write(context: &Context, client: &Client, shard: &str) -> Result<()> {
-    let call = context.recorder.invoke(PROCESS, "wait", Value::map([("for", Value::keyword("failover"))]));
+    let call = context.recorder.invoke(
+        FirstProcess::Failover as i64,
+        "wait",
+        Value::map([("for", Value::keyword("failover"))]),
+    );
     let due = context.recorder.now() + i64::try_from(client.options().attempt.as_nanos())?;
     // A rejection would be delayed, because the client would wait for its unanswered attempt.
     let happened = client.acquire(client.op_id(), RUN, shard, "writer", LEASE, Duration::ZERO).await.is_ok();

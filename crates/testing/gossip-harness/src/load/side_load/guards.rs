@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::faults::proxy::{Link, LinkState, Rule};
 use crate::record::events::Event;
-use crate::record::recorder::Call;
+use crate::record::recorder::{Call, FirstProcess};
 use crate::rng::Stream;
 
 pub(super) const WORKERS: usize = 3;
@@ -33,8 +33,6 @@ const TIME_PER_KEY: Duration = Duration::from_millis(150);
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// The extreme value of a client's timeout. It expires under any fault, and sometimes without one.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(25);
-/// The first worker's process number in the history. The workload's own process numbers stay below it.
-const FIRST_PROCESS: i64 = 900_000_000;
 
 /// The processed keys, as (run, key) pairs.
 type Processed = BTreeSet<(String, [u8; 2])>;
@@ -99,7 +97,7 @@ impl Guards {
             let client = link.map_or_else(|| unpinned.clone(), |link| client.pinned(&link.address().to_string()));
             let attempt = Attempt {
                 guards: &self,
-                process: FIRST_PROCESS + number as i64,
+                process: FirstProcess::Guards as i64 + number as i64,
                 options: LeaseOptions { wait: lease, ..LeaseOptions::lease(lease) },
                 disconnect: link.map(|link| (link, fault)),
             };

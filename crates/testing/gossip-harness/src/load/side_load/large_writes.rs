@@ -12,9 +12,8 @@ use gossip_client::{Client, Options, Reason, ShardSpec};
 use tokio::time::sleep;
 
 use super::{Context, RETRY_DELAY, Violations};
+use crate::record::recorder::FirstProcess;
 
-/// The first process number in the history, above those of the waits.
-const FIRST_PROCESS: i64 = 960_000_000;
 /// The limit for the metadata of one shard.
 pub(super) const SHARD_BYTES: u64 = 16 << 10;
 /// Leaves room for the shards' names and keys within the limit for a request.
@@ -32,7 +31,7 @@ pub(super) async fn run(context: Context, link_rate: u64, violations: Violations
     let endpoints = context.nodes.iter().map(|node| node.address.clone()).collect();
     let options = Options { deadline: TIMEOUT, attempt: TIMEOUT, retries: 0, ..Options::tenant("large") };
     let client = Client::lazy_tls(endpoints, options, context.tls.clone())?;
-    for (process, bytes) in (FIRST_PROCESS..).zip(sizes(link_rate).into_iter().cycle()) {
+    for (process, bytes) in (FirstProcess::LargeWrites as i64..).zip(sizes(link_rate).into_iter().cycle()) {
         sleep(PAUSE).await;
         let leader = client.pinned(leader_address(&context).await);
         let shards = (0..bytes / SHARD_BYTES).map(shard).collect();

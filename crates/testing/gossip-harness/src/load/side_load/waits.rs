@@ -11,13 +11,11 @@ use tokio::time::{sleep, timeout};
 
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::faults::proxy::Link;
-use crate::record::recorder::Recorder;
+use crate::record::recorder::{FirstProcess, Recorder};
 use crate::rng::Stream;
 
 const TENANT: &str = "waits";
 const SHARD: &str = "only";
-/// The first process number in the history, above those of the guards.
-const FIRST_PROCESS: i64 = 950_000_000;
 /// Each kind uses this many runs in turn, so that the leases of a round have expired before its run is used again.
 const RUNS: usize = 32;
 
@@ -95,7 +93,7 @@ pub(super) async fn run(context: Context, kind: Kind, violations: Violations) ->
             claims: rng.chance(50),
         };
         let value = Value::map([("for", Value::keyword(kind.name()))]);
-        let call = context.recorder.invoke(FIRST_PROCESS + kind as i64, "wait", value);
+        let call = context.recorder.invoke(FirstProcess::Waits as i64 + kind as i64, "wait", value);
         match round.play(kind, &mut rng).await {
             Ok((due, happened)) => call.ok(|sent| sent.with("due", due).with("happened?", happened)),
             Err(error) => _ = call.failed(&Error { definite: true, ..error }),

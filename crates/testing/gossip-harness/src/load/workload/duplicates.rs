@@ -11,8 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 
-/// The first process number for duplicates. Workers' process numbers are lower.
-pub(super) const FIRST_PROCESS: i64 = 1_000_000_000;
+use crate::record::recorder::FirstProcess;
 
 /// How many unanswered calls are resent at once. An outage leaves hundreds. On a busy machine, resending them all
 /// overloads the harness and its proxies, so that the outage never ends.
@@ -59,7 +58,7 @@ impl Duplicates {
 
     /// A new process number for one duplicate.
     pub(super) fn process(&self) -> i64 {
-        FIRST_PROCESS + self.0.processes.fetch_add(1, Ordering::Relaxed)
+        FirstProcess::Duplicates as i64 + self.0.processes.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Waits until one more unanswered call may be resent.

@@ -5,9 +5,8 @@ use gossip_client::{LeaseRef, Options, Range};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::load::workload::duplicates::FIRST_PROCESS;
 use crate::load::workload::{Duplicates, Kind, Start};
-use crate::record::recorder::Recorder;
+use crate::record::recorder::{FirstProcess, Recorder};
 
 fn worker(address: &str, recorder: &Recorder, gate: &PauseBarrier, over: &watch::Sender<bool>) -> Worker {
     let lease = Duration::from_millis(40);
@@ -40,7 +39,8 @@ fn worker(address: &str, recorder: &Recorder, gate: &PauseBarrier, over: &watch:
 
 /// The root that each session requested, or `None` for a claim. Background retries are excluded.
 fn asked(history: &[Op]) -> Vec<Option<u64>> {
-    let own = |process: &Process| matches!(process, Process::Client(number) if *number < FIRST_PROCESS);
+    let own =
+        |process: &Process| matches!(process, Process::Client(number) if *number < FirstProcess::Duplicates as i64);
     let invoked = history.iter().filter(|op| op.typ == OpType::Invoke && own(&op.process));
     let asks = invoked.filter(|op| matches!(&op.f[..], "acquire" | "claim"));
     let root = |shard: &str| shard.rsplit_once('-').and_then(|(_, root)| root.parse().ok());
