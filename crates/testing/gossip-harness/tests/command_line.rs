@@ -39,6 +39,8 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         (&["analyze", "/nonexistent"], "/nonexistent"),
         (&["serve", "--store", "/nonexistent"], "/nonexistent"),
         (&["test", "--faults", "99"], "--faults 99"),
+        (&["test", "--hold-level", "1"], "needs at least level 2"),
+        (&["test", "--hold-level", "2", "--workload", "lock"], "needs at least level 3"),
         (&["test", "--flood", "0"], "--flood 0"),
         (&["test", "--flood", "1000000"], "--flood 1000000"),
         (&["test", "--flood", "8", "--nemesis", "upgrade", "--old-bin", "/bin/true"], "--flood: cannot"),
@@ -250,7 +252,7 @@ fn repeat_runs_one_seed_and_counts_its_failures() {
 }
 
 #[test]
-fn a_flood_is_in_the_reproduction_line_and_changes_no_schedule() {
+fn a_flood_and_a_held_level_are_in_the_reproduction_line_and_change_no_schedule() {
     let store = tempfile::tempdir().expect("a folder");
     let worker = &stub_node(store.path(), "exit 101");
     let stored = |more: &[&str]| {
@@ -260,7 +262,7 @@ fn a_flood_is_in_the_reproduction_line_and_changes_no_schedule() {
         (result["reproduction"].as_str().expect("a command").to_owned(), read("schedule.edn"))
     };
     let (command, schedule) = stored(&[]);
-    assert_eq!(stored(&["--flood", "8"]), (command + " --flood 8", schedule));
+    assert_eq!(stored(&["--flood", "8", "--hold-level", "3"]), (command + " --flood 8 --hold-level 3", schedule));
 }
 
 #[test]

@@ -30,6 +30,7 @@ impl Node {
             tls: false,
             records_syncs: false,
             fault_points: false,
+            hold_level: None,
             tuning: Tuning::draw(1),
             backup: None,
             logs: logs.path().to_owned(),

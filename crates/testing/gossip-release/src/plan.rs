@@ -29,6 +29,9 @@ const LONG_FAULT_SECONDS: u64 = 120;
 /// The minimum seconds of load in which `fault-points` reaches its last point, the snapshot transfer, more than once.
 const FAULT_POINT_SECONDS: u64 = 90;
 
+/// The newest cluster level that refuses some RPCs with `LEVEL_TOO_LOW`. An upgrade starts above it.
+const HELD_LEVEL: u32 = 2;
+
 /// The most workloads that a nemesis meets by rotation.
 const ROTATING_WORKLOADS: usize = 2;
 
@@ -42,13 +45,23 @@ pub(crate) struct Run {
     pub(crate) seconds: u64,
     pub(crate) tls: bool,
     pub(crate) long_faults: bool,
+    /// Whether the cluster stays at [`HELD_LEVEL`]. Only the local tier supports this.
+    pub(crate) holds_level: bool,
 }
 
 impl Run {
     /// A run without TLS, on three nodes unless the nemesis needs more.
     pub(crate) fn new(workload: &str, nemesis: &str, seconds: u64) -> Run {
         let nodes = Nemesis::named(nemesis).unwrap_or(Nemesis::None).default_nodes();
-        Run { workload: workload.into(), nemesis: nemesis.into(), nodes, seconds, tls: false, long_faults: false }
+        Run {
+            workload: workload.into(),
+            nemesis: nemesis.into(),
+            nodes,
+            seconds,
+            tls: false,
+            long_faults: false,
+            holds_level: false,
+        }
     }
 
     /// Whether the nodes start on the last release.
@@ -56,16 +69,18 @@ impl Run {
         self.nemesis == Nemesis::Upgrade.name()
     }
 
-    /// The options that both local and Jepsen runs accept. `root` is the path to the checkout from the tier's working
-    /// directory.
+    /// The options of this run. `root` is the path to the checkout from the tier's working directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
-        let Run { workload, nemesis, nodes, seconds, tls, long_faults } = self;
+        let Run { workload, nemesis, nodes, seconds, tls, long_faults, holds_level } = self;
         let mut options = format!("--workload {workload} --nemesis {nemesis} --nodes {nodes} --time-limit {seconds}");
         if *long_faults {
             options += " --long-faults";
         }
         if *tls {
             options += " --tls";
+        }
+        if *holds_level {
+            options += &format!(" --hold-level {HELD_LEVEL}");
         }
         if self.is_upgrade() {
             options += &format!(" --old-bin {root}{RELEASED_WORKER}");
@@ -76,7 +91,11 @@ impl Run {
     /// Identifies this run within its tier. Used for its seed and its file names.
     pub(crate) fn key(&self) -> Vec<String> {
         let key = [self.workload.clone(), self.nemesis.clone(), self.nodes.to_string(), self.seconds.to_string()];
-        let features = [self.tls.then_some("tls"), self.long_faults.then_some("long-faults")];
+        let features = [
+            self.tls.then_some("tls"),
+            self.long_faults.then_some("long-faults"),
+            self.holds_level.then_some("held-level"),
+        ];
         key.into_iter().chain(features.into_iter().flatten().map(str::to_owned)).collect()
     }
 }
@@ -95,6 +114,7 @@ pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
         runs.extend(long_limit.iter().flat_map(|&seconds| long_runs().map(|run| Run { seconds, ..run })));
     } else {
         runs.push(Run::new("crash-recovery", "fault-points", FAULT_POINT_SECONDS.max(*time_limit)));
+        runs.push(Run { holds_level: true, ..Run::new("split-correctness", "combined", *time_limit) });
     }
     // With some time limits, one of these is also among the pairs.
     let mut keys = HashSet::new();

@@ -123,12 +123,15 @@
 (def ^:private local-flags
   "Accepted so that a line of the local tier runs here too."
   [[nil "--flood CALLERS" "Ignored: only gossip-verify has a flooding tenant"]
+   [nil "--hold-level LEVEL" "Ignored: only gossip-verify holds the level"]
    [nil "--store FOLDER" "Ignored: the results are in store"
     :id :local-store]])
 
 (defn- warn-of-local-flags
   [options]
-  (doseq [[id flag] {:flood "--flood", :local-store "--store"}
+  (doseq [[id flag] {:flood       "--flood"
+                     :hold-level  "--hold-level"
+                     :local-store "--store"}
           :when     (id options)]
     (println (str "Ignoring " flag ", which applies only to gossip-verify"))))
 

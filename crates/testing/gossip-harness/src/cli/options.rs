@@ -102,6 +102,9 @@ pub struct CommonArgs {
     /// Add a tenant that fills its byte quota, and floods the cluster with rejected requests from this many callers
     #[arg(long, value_name = "CALLERS")]
     pub flood: Option<usize>,
+    /// Keep the cluster at this level, as an operator does who may roll back
+    #[arg(long, value_name = "LEVEL")]
+    pub hold_level: Option<u32>,
     /// The folder for the results
     #[arg(long, env = "GOSSIP_STORE", default_value = "store")]
     pub store: PathBuf,
@@ -156,6 +159,7 @@ impl CommonArgs {
             old_bin: self.old_bin.clone(),
             tls: self.tls,
             flood: self.flood,
+            hold_level: self.hold_level,
             store: self.store.clone(),
         };
         spec.check()?;

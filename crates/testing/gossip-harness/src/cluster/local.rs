@@ -53,6 +53,8 @@ pub struct Plan {
     pub mutant: Option<String>,
     /// Whether nodes and clients use TLS.
     pub tls: bool,
+    /// The level above which the cluster does not rise.
+    pub hold_level: Option<u32>,
     /// Whether the nodes run on disks that can lose power.
     pub records_syncs: bool,
     /// Whether the nodes have fault points.
@@ -241,6 +243,9 @@ impl Cluster {
         .to_vec();
         if !via.is_empty() {
             arguments.extend(["--peer-via".to_owned(), via.join(",")]);
+        }
+        if let Some(level) = self.plan.hold_level {
+            arguments.extend(["--hold-level".to_owned(), level.to_string()]);
         }
         if let Some(certs) = &self.certs {
             arguments.extend(certs.flags(&node.name));

@@ -122,6 +122,7 @@ impl Run {
             older,
             mutant,
             tls: spec.tls,
+            hold_level: spec.hold_level,
             records_syncs: self.schedule.records_syncs(),
             fault_points: self.schedule.arms_points(),
             tuning: spec.local_tuning(),

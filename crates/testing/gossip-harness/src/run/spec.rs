@@ -53,6 +53,8 @@ pub struct Spec {
     pub tls: bool,
     /// The number of callers with which a tenant at its quota floods the cluster.
     pub flood: Option<usize>,
+    /// The level above which the cluster does not rise.
+    pub hold_level: Option<u32>,
     /// The folder for the results.
     pub store: PathBuf,
 }
@@ -237,6 +239,7 @@ impl Spec {
         if parts.contains(&Nemesis::FaultPoints) && (overlaps || self.old_bin.is_some()) {
             return Err("--nemesis fault-points: cannot be used with combined, upgrade or --overlap".into());
         }
+        self.check_held_level()?;
         self.check_time_limit()?;
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_some())
             && !self.schedule().loses_power()
@@ -248,6 +251,17 @@ impl Spec {
             if *most >= planned {
                 return Err(format!("--faults {most}: this run has {planned} faults, counted from 0"));
             }
+        }
+        Ok(())
+    }
+
+    fn check_held_level(&self) -> Result<(), String> {
+        let Some(level) = self.hold_level else { return Ok(()) };
+        // Level 3 added quotas, locks, pools and table jobs.
+        let runs_commands = matches!(self.workload, Kind::Lock | Kind::Rebalance | Kind::JobWithFailures);
+        let needed = if runs_commands || self.flood.is_some() { 3 } else { 2 };
+        if level < needed {
+            return Err(format!("--hold-level {level}: the load of this run needs at least level {needed}"));
         }
         Ok(())
     }
@@ -342,6 +356,9 @@ impl Spec {
         }
         if let Some(callers) = self.flood {
             line += &format!(" --flood {callers}");
+        }
+        if let Some(level) = self.hold_level {
+            line += &format!(" --hold-level {level}");
         }
         line
     }

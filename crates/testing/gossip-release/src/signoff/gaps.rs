@@ -95,5 +95,6 @@ fn covers(row: &Row, run: &Run) -> bool {
     (&row.what, &row.nemesis, row.nodes.parse()) == (&run.workload, &run.nemesis, Ok(run.nodes))
         && words().any(|word| word == "--tls") == run.tls
         && words().any(|word| word == "--long-faults") == run.long_faults
+        && words().any(|word| word == "--hold-level") == run.holds_level
         && seconds.is_some_and(|seconds: u64| seconds >= run.seconds)
 }

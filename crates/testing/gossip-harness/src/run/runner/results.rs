@@ -55,6 +55,8 @@ struct RunMetadata {
     #[serde(default)]
     flood: Option<usize>,
     #[serde(default)]
+    hold_level: Option<u32>,
+    #[serde(default)]
     reproduction: Option<String>,
     #[serde(default)]
     conditions: Conditions,
@@ -92,6 +94,7 @@ fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Ti
         old_bin: spec.old_bin.clone(),
         tls: spec.tls,
         flood: spec.flood,
+        hold_level: spec.hold_level,
         reproduction: Some(run.command.clone()),
         conditions: conditions.clone(),
         schedule_digest: run.digest.clone(),
@@ -140,6 +143,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         old_bin: note.old_bin,
         tls: note.tls,
         flood: note.flood,
+        hold_level: note.hold_level,
         store: folder.path().to_owned(),
     };
     let command = note.reproduction.unwrap_or_else(|| spec.command());
@@ -290,6 +294,7 @@ mod tests {
             old_bin: None,
             tls: false,
             flood: None,
+            hold_level: None,
             store: store.to_owned(),
         })
     }
