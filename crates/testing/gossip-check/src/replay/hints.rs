@@ -14,6 +14,8 @@ use crate::service::{Mutation, Shard};
 /// The hints about the next grant of one shard.
 pub(super) struct Hints<'a> {
     shard: &'a str,
+    /// The log index of the response that the grant must explain.
+    index: u64,
     /// The lease clock from which the shard is free.
     free_from: u64,
     /// The lease clock of the next grant that has a response.
@@ -28,6 +30,8 @@ pub(super) struct Rank {
     is_grant: bool,
     is_for_other_shard: bool,
     is_of_other_worker: bool,
+    /// After a grant, a retry is rejected only if the op log has evicted the response.
+    is_rejected_later: bool,
     outlasts_next_grant: bool,
     has_succeeded: bool,
     /// The longest lease explains the most rejections.
@@ -39,7 +43,8 @@ impl<'a> Hints<'a> {
     pub(super) fn new(run: &str, shard: &'a str, state: &Shard, upcoming: &[Event<'_>], calls: &[Call<'a>]) -> Self {
         let free_from = state.lease.as_ref().map_or(0, |lease| lease.deadline);
         let next_fence = i64::try_from(state.fence.saturating_add(1)).ok();
-        let mut hints = Hints { shard, free_from, granted_again: None, holder: None };
+        let index = upcoming.first().map_or(0, |event| event.index);
+        let mut hints = Hints { shard, index, free_from, granted_again: None, holder: None };
         for event in upcoming {
             let call = &calls[event.call];
             if call.input("run").map(name).as_deref() != Some(run) {
@@ -69,6 +74,7 @@ impl<'a> Hints<'a> {
             is_grant: true,
             is_for_other_shard: mutation.shard().is_some_and(|named| **named != *self.shard),
             is_of_other_worker: self.holder.as_deref().is_some_and(|holder| *holder != **worker),
+            is_rejected_later: open.last_rejection >= self.index,
             outlasts_next_grant: self.granted_again.is_some_and(|granted| granted < earliest_deadline),
             has_succeeded: open.has_succeeded,
             lease_ms: Reverse(*lease_ms),

@@ -17,6 +17,8 @@ pub(super) struct Unanswered {
     pub(super) clock: u64,
     /// Whether another attempt was reported as successful.
     pub(super) has_succeeded: bool,
+    /// The last entry that rejected another attempt, or 0.
+    pub(super) last_rejection: u64,
 }
 
 /// The mutations of one run.
@@ -99,12 +101,15 @@ pub(super) fn by_run<'a>(
         }
         let before = completed.partition_point(|(time, ..)| *time < call.time()).checked_sub(1);
         let (_, after, clock) = before.map(|at| completed[at]).unwrap_or_default();
-        let mut open = Unanswered { request, sent: call.time(), after, clock, has_succeeded: false };
+        let mut open = Unanswered { request, sent: call.time(), after, clock, has_succeeded: false, last_rejection: 0 };
         for response in responses.get(&(run_of(call), call.op_id())).into_iter().flatten() {
             if super::play::request(&calls[response.call])? != open.request {
                 continue;
             }
             open.has_succeeded |= response.took_effect();
+            if response.kind == Kind::Refused {
+                open.last_rejection = response.index;
+            }
             if open.after < response.index && run.rules_out_earlier_effect(&open, response) {
                 open.after = response.index;
                 open.clock = open.clock.max(response.clock.unwrap_or(0));

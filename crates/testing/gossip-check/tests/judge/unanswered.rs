@@ -20,9 +20,13 @@ impl History {
     }
 
     fn call(&mut self, f: &str, request: &str, response: &str, outcome: &str) {
+        self.attempt(self.0.len(), f, request, response, outcome);
+    }
+
+    fn attempt(&mut self, op_id: usize, f: &str, request: &str, response: &str, outcome: &str) {
         let number = self.0.len();
         let op = format!(
-            r#":process {number} :f :{f} :time {number}000000000 :value {{:run "r" :op-id "{number:032x}" {request}"#
+            r#":process {number} :f :{f} :time {number}000000000 :value {{:run "r" :op-id "{op_id:032x}" {request}"#
         );
         self.0.push(format!("{{{op}}} :type :invoke}}\n{{{op} {response}}} {outcome}}}\n"));
     }
@@ -112,4 +116,23 @@ fn the_only_lost_grant_that_ends_before_the_next_one_is_found_among_hundreds() {
         history.succeed("acquire", &request(100), grant, 1_000);
         assert_eq!(history.validity() == Validity::True, is_valid, "{shortest_lease}");
     }
+}
+
+#[test]
+fn the_only_lost_grant_whose_retry_was_not_rejected_is_found_among_hundreds() {
+    let request = r#":shard "s00" :worker "w" :lease-ms 5000"#;
+    let mut history = History::with_lost_grants("acquire", 1);
+    // With this many lost calls, the op log may have evicted a grant, so a rejected retry does not rule one out.
+    for _ in 0..40 {
+        history.call("release", r#":shard "s00" :worker "w" :fence 9"#, "", ":type :info");
+    }
+    let retried = 500..710;
+    for op_id in retried.clone() {
+        history.attempt(op_id, "acquire", request, "", ":type :info");
+    }
+    for index in retried {
+        let refusal = format!(":type :fail :error [:lease-held] :log {{:index {index} :effect 0 :clock {index}}}");
+        history.attempt(index, "acquire", request, "", &refusal);
+    }
+    assert_eq!(history.validity(), Validity::True);
 }
