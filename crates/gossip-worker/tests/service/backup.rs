@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options, ShardSpec};
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, retried, run_to_end, until};
 use crate::membership::Load;
 
 const LEASE: Duration = Duration::from_secs(600);
@@ -45,7 +45,7 @@ async fn restored(file: &Path, folder: tempfile::TempDir, count: usize, more: &[
 }
 
 async fn cursor(cluster: &Cluster, node: usize) -> Vec<u8> {
-    let shard = cluster.at(node).get_shard(RUN, "s0", Consistency::Linearizable).await.unwrap();
+    let shard = retried(async || cluster.at(node).get_shard(RUN, "s0", Consistency::Linearizable).await).await.unwrap();
     shard.value.cursor.unwrap().key
 }
 
@@ -86,7 +86,7 @@ async fn a_cluster_is_restored_from_a_backup_taken_under_load() {
     let held = LeaseRef { shard: "s0".into(), worker: "w1".into(), fence: old.fence };
     for (run, lease) in [(RUN, held), ("many", after.lease.clone())] {
         for node in 0..3 {
-            let client = cluster.at(node);
+            let client = cluster.client_with_long_attempts().pinned(&cluster.nodes[node].address);
             let late = client.checkpoint(OpId::random(), run, &lease, Cursor::at("z")).await.unwrap_err();
             assert!(matches!(&late.reason[..], "FENCE_MISMATCH" | "NOT_LEADER"), "{late}");
         }

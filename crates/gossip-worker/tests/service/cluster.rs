@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossip_client::{Consistency, Cursor, OpId};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, RUN, until};
+use crate::kit::{Cluster, RUN, retried, until};
 
 const LEASE: Duration = Duration::from_secs(60);
 const NOW: Duration = Duration::ZERO;
@@ -59,13 +59,13 @@ async fn a_leader_transfers_leadership_on_shutdown() {
     cluster.prepare(1).await;
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();
     let leader = cluster.leader().await;
-    let before = cluster.at(leader).status().await.unwrap().term;
+    let before = retried(async || cluster.at(leader).status().await).await.unwrap().term;
     cluster.nodes[leader].signal(Signal::SIGTERM);
     cluster.client.checkpoint(OpId::random(), RUN, &grant.lease, Cursor::at("k")).await.unwrap();
     assert!(cluster.nodes[leader].ended().success(), "{}", cluster.nodes[leader].log());
     let other = cluster.leader().await;
     // The term rose by exactly one, so there was no contested election.
-    assert_eq!(cluster.at(other).status().await.unwrap().term, before + 1);
+    assert_eq!(retried(async || cluster.at(other).status().await).await.unwrap().term, before + 1);
     assert_eq!(cursor_of(&cluster, other).await.as_deref(), Some(&b"k"[..]));
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossip_client::Agreement;
 use serde_json::Value;
 
-use crate::kit::{Cluster, TEST_TIMEOUT, gossipctl};
+use crate::kit::{Cluster, TEST_TIMEOUT, gossipctl, retried};
 use crate::membership::Load;
 
 /// The exit code and the result of `gossipctl digest`, which gets only one node's address.
@@ -27,7 +27,7 @@ async fn nodes_agree_under_load_and_after_a_restart_and_a_missing_node_prevents_
     load.stop().await;
 
     let node = cluster.at(0);
-    let last = node.status().await.unwrap().applied_index;
+    let last = retried(async || node.status().await).await.unwrap().applied_index;
     let past = node.digest(1, TEST_TIMEOUT).await.unwrap();
     let future = node.digest(last + 1_000, Duration::from_millis(10)).await.unwrap();
     assert!(past.digest.is_empty() && future.digest.is_empty(), "{past:?} {future:?}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_client::{Client, Consistency, Cursor, OpId, Options};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, retried, until};
 
 const LEASE: Duration = Duration::from_secs(600);
 const NOW: Duration = Duration::ZERO;
@@ -80,7 +80,7 @@ async fn a_folder_of_an_earlier_cluster_stops_no_other_node() {
     .await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(!cluster.nodes[..2].iter_mut().any(Node::has_ended), "{}", cluster.nodes[0].log());
-    assert!(!cluster.at(2).status().await.unwrap().ready);
+    assert!(!retried(async || cluster.at(2).status().await).await.unwrap().ready);
     cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap();
 }
 

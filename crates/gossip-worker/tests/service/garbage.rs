@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_client::{Cursor, OpId};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use crate::kit::{Cluster, RUN};
+use crate::kit::{Cluster, RUN, retried};
 
 /// The number of idle connections to open, if this process's limit allows. The nodes raise their own limit.
 const IDLE: usize = 10_000;
@@ -60,7 +60,7 @@ async fn invalid_input_on_the_ports_does_not_disrupt_the_cluster() {
     assert_eq!((large.reason.as_str(), large.metadata["max"].as_str()), ("LIMIT_EXCEEDED", "65536"));
     cluster.client.checkpoint(OpId::random(), RUN, &grant.lease, Cursor::at("k")).await.unwrap();
     for (index, node) in cluster.nodes.iter().enumerate() {
-        assert!(cluster.at(index).status().await.unwrap().ready, "{}", node.log());
+        assert!(retried(async || cluster.at(index).status().await).await.unwrap().ready, "{}", node.log());
     }
     // Connections without a preface time out, because each holds a file descriptor.
     for mut half in halves {

@@ -11,7 +11,7 @@ use gossip_common::backup::Check;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::kit::{Cluster, Node, RUN, free_addresses, gossipctl, gossipctl_command, until};
+use crate::kit::{Cluster, Node, RUN, free_addresses, gossipctl, gossipctl_command, retried, until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Victim {
@@ -137,7 +137,8 @@ async fn replace_can_be_repeated_after_a_kill_at_each_step() {
         }
     }
     let _n4 = join_as_voter(&cluster, &address).await;
-    assert_eq!(cluster.client.pinned(&address).get_run(RUN, Consistency::Stale).await.unwrap().value.roots, 500);
+    let run = retried(async || cluster.client.pinned(&address).get_run(RUN, Consistency::Stale).await).await;
+    assert_eq!(run.unwrap().value.roots, 500);
 }
 
 #[tokio::test]

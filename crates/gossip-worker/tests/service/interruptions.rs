@@ -11,7 +11,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, gossipctl_command, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, gossipctl_command, retried, until};
 use crate::membership::Load;
 
 async fn until_voter(cluster: &Cluster, name: &str) {
@@ -76,7 +76,7 @@ async fn bootstrap_level_change_and_join_survive_repeated_kills() {
     kill_repeatedly(&mut cluster.nodes[3..]).await;
     until_voter(&cluster, "n4").await;
     cluster.ready().await;
-    assert_eq!(cluster.at(3).get_run(RUN, Consistency::Stale).await.unwrap().value.roots, 100);
+    assert_eq!(retried(async || cluster.at(3).get_run(RUN, Consistency::Stale).await).await.unwrap().value.roots, 100);
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
     let mut cluster = Cluster::start(3, &[]).await;
     for index in 0..2 {
         let knows_n3 = async || {
-            let members = cluster.at(index).members().await.unwrap();
+            let members = retried(async || cluster.at(index).members().await).await.unwrap();
             members.iter().any(|member| member.node == "n3" && !member.facts.is_empty())
         };
         until("the gossip", knows_n3).await;
@@ -127,7 +127,7 @@ async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
     let address = cluster.nodes.pop().unwrap().address.clone();
     std::fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     // The op id of the removal must stay the same, so that a newer gossipctl can complete the operation.
-    let cluster_id = cluster.at(0).status().await.unwrap().cluster_id;
+    let cluster_id = retried(async || cluster.at(0).status().await).await.unwrap().cluster_id;
     let hash = Sha256::digest(format!("replace node 3 of cluster {cluster_id}"));
     let op = gossip_client::OpId::again(u128::from_be_bytes(*hash.first_chunk().unwrap()));
     cluster.client.remove_node_under(op, "n3").await.unwrap();

@@ -12,7 +12,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, RUN, free_addresses, scrape, until};
+use crate::kit::{Cluster, RUN, free_addresses, retried, scrape, until};
 use crate::tokens::{CRAWLER, Issuer, client, keys};
 
 const BEARER: &str = "secret-1";
@@ -266,7 +266,7 @@ async fn stored_keys_outlast_the_issuer_and_a_node_without_them_does_not_lead() 
     let requests = server.requests();
     until("two more fetches by each node", async || server.requests() >= requests + 4).await;
     for (index, problem) in [(0, "it has no checksum"), (1, "they are from")] {
-        assert!(!cluster.at(index).status().await.unwrap().ready);
+        assert!(!retried(async || cluster.at(index).status().await).await.unwrap().ready);
         let log = cluster.nodes[index].log();
         let (_, since_restart) = log.split_once(problem).unwrap();
         assert!(!since_restart.contains("transferring the leadership"), "{log}");

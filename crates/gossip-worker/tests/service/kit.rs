@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use gossip_client::{Client, OpId, Options, ShardSpec, Tls};
+use gossip_client::{Client, Error, OpId, Options, ShardSpec, Tls};
 pub(crate) use gossip_programs::{Node, TEST_TIMEOUT, free_addresses};
 use tempfile::TempDir;
 
@@ -100,6 +100,7 @@ impl Cluster {
         Client::lazy(self.client.endpoints().to_vec(), options).unwrap()
     }
 
+    /// A client that makes one attempt at this node. Use [`retried`] if the call must succeed.
     pub(crate) fn at(&self, index: usize) -> Client {
         self.client.pinned(&self.nodes[index].address)
     }
@@ -159,6 +160,19 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     while !holds().await {
         assert!(start.elapsed() < TEST_TIMEOUT, "{what}: not within {TEST_TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Repeats a call while its error is transient. On a busy machine, any single attempt may time out.
+pub(crate) async fn retried<T>(mut call: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+    let start = Instant::now();
+    loop {
+        match call().await {
+            Err(error) if error.is_passing() && start.elapsed() < TEST_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            result => return result,
+        }
     }
 }
 

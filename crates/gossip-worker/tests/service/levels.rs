@@ -11,7 +11,7 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use gossip_proto::v1::peer_service_client::PeerServiceClient;
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, retried, until};
 
 const HELD: [&str; 2] = ["--hold-level", "0"];
 
@@ -44,7 +44,8 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         let name = &cluster.nodes[index].name;
         until("the level in the data folder", async || format(&cluster, name) == "\"format\": 6,").await;
     }
-    let leader = cluster.at(cluster.leader().await).status().await.unwrap();
+    let leader = cluster.leader().await;
+    let leader = retried(async || cluster.at(leader).status().await).await.unwrap();
     assert_eq!(leader.levels.into_iter().collect::<Vec<_>>().len(), 3);
     // The cluster level never decreases, even without a leader to resend the commit index, and even with `--hold-level`.
     cluster.nodes.iter_mut().for_each(Node::kill);
@@ -70,7 +71,7 @@ async fn a_build_that_does_not_support_the_level_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
     until("the new level", async || level(&cluster, 0).await == Some(4)).await;
     let node = format!("http://{}", cluster.nodes[0].address);
-    let cluster_id = cluster.at(0).status().await.unwrap().cluster_id;
+    let cluster_id = retried(async || cluster.at(0).status().await).await.unwrap().cluster_id;
     let hello = |level| v1::PeerHello {
         cluster_id: cluster_id.clone(),
         from: 2,

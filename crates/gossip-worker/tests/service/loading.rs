@@ -10,7 +10,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::kit::{Cluster, RUN, gossipctl, until};
+use crate::kit::{Cluster, RUN, gossipctl, retried, until};
 
 async fn is_loading(cluster: &Cluster) -> bool {
     cluster.at(0).status().await.is_ok_and(|status| status.loading)
@@ -34,7 +34,7 @@ async fn a_loading_node_reports_its_status_rejects_calls_and_can_be_stopped() {
 
     cluster.nodes[0].start();
     until("the status", async || is_loading(&cluster).await).await;
-    let status = cluster.at(0).status().await.unwrap();
+    let status = retried(async || cluster.at(0).status().await).await.unwrap();
     assert_eq!((&status.node[..], status.node_id, status.ready), ("n1", 1, false));
     let table = gossipctl(cluster.client.endpoints(), &["status"]);
     assert!(String::from_utf8_lossy(&table.stdout).contains("loading"), "{table:?}");

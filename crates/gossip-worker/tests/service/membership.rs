@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gossip_client::{Consistency, Cursor, OpId};
 
-use crate::kit::{Cluster, Node, RUN, free_addresses, until};
+use crate::kit::{Cluster, Node, RUN, free_addresses, retried, until};
 
 const LEASE: Duration = Duration::from_secs(600);
 const NOW: Duration = Duration::ZERO;
@@ -82,7 +82,8 @@ async fn from_three_nodes_to_five_and_back_under_load() {
     let members = cluster.client.members().await.unwrap();
     assert_eq!(members.iter().map(|member| member.node.as_str()).collect::<Vec<_>>(), ["n3", "n4", "n5"]);
     for node in 2..5 {
-        let shard = cluster.at(node).get_shard(RUN, "s0", Consistency::Linearizable).await.unwrap();
+        let shard =
+            retried(async || cluster.at(node).get_shard(RUN, "s0", Consistency::Linearizable).await).await.unwrap();
         assert_eq!(shard.value.cursor.unwrap().key, last);
     }
 }
@@ -95,7 +96,7 @@ async fn a_node_that_was_down_during_compaction_catches_up_by_snapshot() {
     let load = Load::start(&cluster).await;
     let sleeper = (cluster.leader().await + 1) % 3;
     load.more(10).await;
-    let slept_at = cluster.at(sleeper).status().await.unwrap().last_index;
+    let slept_at = retried(async || cluster.at(sleeper).status().await).await.unwrap().last_index;
     cluster.nodes[sleeper].kill();
     load.more(1000).await;
     let last = load.stop().await;
@@ -106,12 +107,13 @@ async fn a_node_that_was_down_during_compaction_catches_up_by_snapshot() {
         shard.is_ok_and(|shard| shard.value.cursor.is_some_and(|cursor| cursor.key == last))
     })
     .await;
-    let snapshot = cluster.at(sleeper).status().await.unwrap().snapshot_index;
+    let snapshot = retried(async || cluster.at(sleeper).status().await).await.unwrap().snapshot_index;
     assert!(snapshot > slept_at + 500, "snapshot at {snapshot}, slept at {slept_at}");
     // The received snapshot is durable.
     cluster.nodes[sleeper].kill();
     cluster.nodes[sleeper].start();
     cluster.ready().await;
-    let shard = cluster.at(sleeper).get_shard(RUN, "s0", Consistency::Linearizable).await.unwrap();
+    let shard =
+        retried(async || cluster.at(sleeper).get_shard(RUN, "s0", Consistency::Linearizable).await).await.unwrap();
     assert_eq!(shard.value.cursor.unwrap().key, last);
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options};
 
-use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses};
+use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, retried};
 
 /// A temporary folder with the data folders of `version`.
 pub(crate) fn unpack(version: &str) -> tempfile::TempDir {
@@ -36,9 +36,12 @@ async fn opened(version: &str) -> Cluster {
 /// A tenant's runs and shards, one per line.
 async fn all_of(client: &Client) -> Vec<String> {
     let mut lines = Vec::new();
-    for run in client.list_runs(None, 100, Consistency::Linearizable).await.unwrap().value.items {
+    let runs = retried(async || client.list_runs(None, 100, Consistency::Linearizable).await).await;
+    for run in runs.unwrap().value.items {
         lines.push(format!("{} {} {:?} {:?}", run.run, run.status, run.reason, String::from_utf8_lossy(&run.metadata)));
-        let shards = client.list_shards(&run.run, None, None, 100, Consistency::Linearizable).await.unwrap();
+        let shards = retried(async || client.list_shards(&run.run, None, None, 100, Consistency::Linearizable).await)
+            .await
+            .unwrap();
         for shard in shards.value.items {
             let key = shard.cursor.map(|cursor| String::from_utf8(cursor.key).unwrap()).unwrap_or_default();
             let worker = shard.lease.map(|lease| lease.worker).unwrap_or_default();

@@ -4,7 +4,7 @@ use std::fs;
 
 use gossip_client::{Client, Options};
 
-use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, gossipctl, until};
+use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, gossipctl, retried, until};
 
 /// Three founding members as in a StatefulSet, with the same `--peers` and `--join`.
 async fn pods() -> Cluster {
@@ -87,7 +87,9 @@ async fn a_replaced_node_explains_its_exit_and_is_no_longer_dialed_under_its_old
 
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     for index in 0..2 {
-        let is_current = async || cluster.at(index).members().await.unwrap().iter().any(|member| member.node_id == 4);
+        let is_current = async || {
+            retried(async || cluster.at(index).members().await).await.unwrap().iter().any(|member| member.node_id == 4)
+        };
         until("the new member list", is_current).await;
     }
     cluster.nodes[2].start();
