@@ -228,6 +228,8 @@ pub struct Settings {
     pub cluster: Cluster,
     /// The data folder.
     pub data: PathBuf,
+    /// The value of `--hold-level`, which may exceed the levels of this build.
+    pub hold_level: Option<Level>,
     /// TLS and authentication.
     pub auth: Auth,
     /// Where to serve metrics.
@@ -432,6 +434,7 @@ impl NodeArgs {
             advertised,
             cluster,
             data,
+            hold_level: self.hold_level.map(Level),
             auth,
             metrics_listen: self.metrics_listen,
             http: self.http_listen.map(HttpListen::Address),

@@ -120,7 +120,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     settings.auth.store_keys_in(&settings.data);
     let identity_file = Arc::clone(&loaded.identity_file);
     let local = join::local(&settings, &identity_file.identity(), identity_file.start());
-    levels::warn_if_hold_is_too_low(settings.group.raise_to, identity_file.level());
+    levels::warn_if_hold_has_no_effect(settings.hold_level, identity_file.level());
     let members = known.members;
     let moved = known.founding.is_some_and(|founding| !founding.same_peers(&local.founding));
     let addresses = moves::addresses(&settings, &members, moved);

@@ -27,9 +27,13 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
     Err(ErrorDetail::new(reason, problem).into_status())
 }
 
-/// Warns if `--hold-level` is below the cluster's current level.
-pub fn warn_if_hold_is_too_low(hold: Level, level: Level) {
-    if hold < level {
+/// Warns if `--hold-level` is below the cluster's current level, or above the levels of this build.
+pub fn warn_if_hold_has_no_effect(hold: Option<Level>, level: Level) {
+    let Some(hold) = hold else { return };
+    if hold > Level::NEWEST {
+        let newest = Level::NEWEST;
+        tracing::warn!(target: LOG_TARGET, "--hold-level {hold} has no effect: this build's highest level is {newest}");
+    } else if hold < level {
         tracing::warn!(
             target: LOG_TARGET,
             "--hold-level {hold} has no effect: the cluster is already at level {level}, and cannot be downgraded"

@@ -179,3 +179,9 @@ async fn quotas_retention_pools_and_locks_are_rejected_below_level_3() {
     let quotas = client.get_quota(Consistency::Linearizable).await.unwrap().value;
     assert!(quotas.cluster_bytes > 0 && quotas.cluster_quota.is_none(), "{quotas:?}");
 }
+
+#[tokio::test]
+async fn holding_a_level_that_does_not_exist_gives_a_warning() {
+    let cluster = Cluster::start(1, &["--hold-level", "33"]).await;
+    until("the warning", async || cluster.nodes[0].log().contains("--hold-level 33 has no effect")).await;
+}

@@ -104,6 +104,7 @@ impl Spec {
                 return Err(format!("{option} {}: is not a gossip-worker", build.display()));
             }
         }
+        self.probe_held_level()?;
         let scanner = scan::binary(&binary);
         if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
             return Err(format!("--worker {}: the gossip-scan in the same folder does not run", binary.display()));
@@ -113,6 +114,17 @@ impl Spec {
             return Err(format!("--worker {}: the gossipctl in the same folder does not run", binary.display()));
         }
         self.probe_mutant()
+    }
+
+    /// Refuses a level that the node's build does not have, because the run would pass without holding anything.
+    fn probe_held_level(&self) -> Result<(), String> {
+        let Some(level) = self.hold_level else { return Ok(()) };
+        let build = self.build()?;
+        let highest = build.split_once("max level ").and_then(|(_, highest)| highest.trim().parse::<u32>().ok());
+        match highest {
+            Some(highest) if level > highest => Err(format!("--hold-level {level}: the highest level is {highest}")),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses what only Jepsen can run.
