@@ -270,8 +270,7 @@ impl Spec {
     fn check_held_level(&self) -> Result<(), String> {
         let Some(level) = self.hold_level else { return Ok(()) };
         // Level 3 added quotas, locks, pools and table jobs.
-        let runs_commands = matches!(self.workload, Kind::Lock | Kind::Rebalance | Kind::JobWithFailures);
-        let needed = if runs_commands || self.flood.is_some() { 3 } else { 2 };
+        let needed = if self.workload.uses_gossipctl() || self.flood.is_some() { 3 } else { 2 };
         if level < needed {
             return Err(format!("--hold-level {level}: the load of this run needs at least level {needed}"));
         }
