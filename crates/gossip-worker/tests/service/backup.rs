@@ -86,7 +86,7 @@ async fn a_cluster_is_restored_from_a_backup_taken_under_load() {
     let held = LeaseRef { shard: "s0".into(), worker: "w1".into(), fence: old.fence };
     for (run, lease) in [(RUN, held), ("many", after.lease.clone())] {
         for node in 0..3 {
-            let client = cluster.client_with_long_attempts().pinned(&cluster.nodes[node].address);
+            let client = cluster.long_attempt_at(node);
             let late = client.checkpoint(OpId::random(), run, &lease, Cursor::at("z")).await.unwrap_err();
             assert!(matches!(&late.reason[..], "FENCE_MISMATCH" | "NOT_LEADER"), "{late}");
         }

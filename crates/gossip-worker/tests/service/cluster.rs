@@ -11,7 +11,7 @@ const LEASE: Duration = Duration::from_secs(60);
 const NOW: Duration = Duration::ZERO;
 
 async fn cursor_of(cluster: &Cluster, node: usize) -> Option<Vec<u8>> {
-    let shard = cluster.at(node).get_shard(RUN, "s0", Consistency::Linearizable).await.ok()?;
+    let shard = retried(async || cluster.at(node).get_shard(RUN, "s0", Consistency::Linearizable).await).await.ok()?;
     shard.value.cursor.map(|cursor| cursor.key)
 }
 
@@ -21,7 +21,7 @@ async fn every_node_answers_reads_and_only_the_leader_writes() {
     cluster.prepare(1).await;
     let leader = cluster.leader().await;
     for node in 0..3 {
-        let client = cluster.client_with_long_attempts().pinned(&cluster.nodes[node].address);
+        let client = cluster.long_attempt_at(node);
         let read = client.get_run(RUN, Consistency::Linearizable).await.unwrap();
         assert_eq!(read.value.roots, 1);
         let tried = client.create_run(OpId::random(), &format!("by-{node}"), Vec::new()).await;

@@ -40,8 +40,7 @@ async fn a_flood_of_claims_rejects_neither_holders_nor_other_tenants() {
     let followers = || cluster.nodes.iter().filter(|node| node.name != cluster.nodes[leader].name);
     followers().for_each(|node| node.pause());
     // Each client has its own connection.
-    let connect =
-        |tenant| cluster.client_with_long_attempts().pinned(&cluster.nodes[leader].address).for_tenant(tenant);
+    let connect = |tenant| cluster.long_attempt_at(leader).for_tenant(tenant);
     let in_flight = async |count: usize| {
         let line = format!("\ngossip_requests_in_flight {count}\n");
         until(&line, async || scrape(&metrics[leader]).contains(&line)).await;

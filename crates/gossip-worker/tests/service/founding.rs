@@ -42,8 +42,7 @@ async fn founders_with_different_flags_reject_each_other() {
     let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
     let client = Client::lazy(addresses.clone(), options).unwrap();
     for address in &addresses {
-        until("an answer", async || client.pinned(address).status().await.is_ok()).await;
-        let status = client.pinned(address).status().await.unwrap();
+        let status = retried(async || client.pinned(address).status().await).await.unwrap();
         assert!(!status.ready && status.leader.is_empty(), "{status:?}");
     }
     // The node never participated, so it may start again with other flags.

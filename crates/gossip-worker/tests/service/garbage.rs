@@ -50,7 +50,7 @@ async fn invalid_input_on_the_ports_does_not_disrupt_the_cluster() {
         halves.push(half);
         open.extend((0..idle / 3).map(|_| TcpStream::connect(&node.address).unwrap()));
     }
-    let leader = cluster.client_with_long_attempts().pinned(&cluster.nodes[cluster.leader().await].address);
+    let leader = cluster.long_attempt_at(cluster.leader().await);
     let huge = leader.create_run(OpId::random(), "huge", vec![0; 100 << 20]).await.unwrap_err();
     assert!(huge.definite, "{huge:?}");
     assert_eq!((huge.reason.as_str(), huge.metadata["field"].as_str()), ("LIMIT_EXCEEDED", "request"));

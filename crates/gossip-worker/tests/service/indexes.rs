@@ -23,7 +23,7 @@ async fn a_caller_reads_its_own_writes_from_any_node() {
         assert_eq!(refused.unwrap_err().reason, "RUN_EXISTS");
         assert!(place.is_some_and(|place| place.index > index && place.effect_index == 0), "{place:?}");
         for node in 0..3 {
-            let client = cluster.client_with_long_attempts().pinned(&cluster.nodes[node].address);
+            let client = cluster.long_attempt_at(node);
             let read = client.at_least(first.index).get_run(&run, Consistency::Stale).await.unwrap();
             assert!(read.stale && read.applied >= first.index);
         }

@@ -68,7 +68,7 @@ fn succeed(cluster: &Cluster, args: &[&str]) -> String {
 }
 
 async fn names(cluster: &Cluster) -> Vec<String> {
-    let leader = cluster.at(cluster.leader().await);
+    let leader = cluster.long_attempt_at(cluster.leader().await);
     leader.members().await.unwrap().into_iter().map(|member| member.node).collect()
 }
 

@@ -105,6 +105,11 @@ impl Cluster {
         self.client.pinned(&self.nodes[index].address)
     }
 
+    /// A plaintext client that makes one attempt at this node, which does not time out on a busy machine.
+    pub(crate) fn long_attempt_at(&self, index: usize) -> Client {
+        self.client_with_long_attempts().pinned(&self.nodes[index].address)
+    }
+
     /// Waits until every running node is ready.
     pub(crate) async fn ready(&self) {
         for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.is_started()) {

@@ -35,7 +35,7 @@ async fn a_large_request_enters_the_log_only_once_while_it_is_in_transit() {
     followers.iter().for_each(|node| node.pause());
 
     let spec = |n: u8| ShardSpec { metadata: vec![n; 16 << 10], ..ShardSpec::new(format!("s{n}"), [n], [n + 1]) };
-    let client = cluster.client_with_long_attempts().pinned(&cluster.nodes[leader].address);
+    let client = cluster.long_attempt_at(leader);
     let op_id = OpId::random();
     let attempt = || Box::pin(client.register_shards(op_id, RUN, (0..10).map(spec).collect(), true));
     let mut first = attempt();

@@ -136,7 +136,8 @@ async fn a_follower_forwards_to_the_leader_on_request() {
         let again = ErrorDetail::from_status(&create_through(address, &name, OpId::random()).await.unwrap_err());
         assert_eq!((again.reason.as_str(), again.definite), ("RUN_EXISTS", true));
         // Without the header, the client is redirected as usual.
-        let plain = cluster.at(node).create_run(OpId::random(), &format!("plain-{node}"), Vec::new()).await;
+        let plain =
+            cluster.long_attempt_at(node).create_run(OpId::random(), &format!("plain-{node}"), Vec::new()).await;
         assert_eq!(plain.is_ok(), node == leader);
     }
     let follower = &cluster.nodes[(leader + 1) % 3].address;

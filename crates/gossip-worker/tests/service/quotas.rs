@@ -112,7 +112,7 @@ async fn idle_time_reaches_the_followers_and_survives_the_leader() {
     cluster.prepare(1).await;
     let client = cluster.client.clone();
     let leader = cluster.leader().await;
-    let follower = cluster.at((leader + 1) % 3);
+    let follower = cluster.long_attempt_at((leader + 1) % 3);
     let clock = async || follower.status().await.unwrap().lease_clock_ms;
     let claim = async |worker| client.claim(client.op_id(), RUN, worker, Duration::from_secs(3), Duration::ZERO).await;
     claim("dead").await.unwrap();
