@@ -55,6 +55,8 @@ def environment(node: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     """Each test has its own tenant and working directory."""
     for name in [name for name in os.environ if name.startswith("GOSSIP_")]:
         monkeypatch.delenv(name)
+    # A spawned process imports this file again, and must find the same programs.
+    monkeypatch.setenv("GOSSIP_BIN_DIR", str(PROGRAMS))
     monkeypatch.setenv("PATH", f"{PROGRAMS}:{os.environ['PATH']}")
     monkeypatch.setenv("GOSSIP_ENDPOINTS", node.endpoints)
     monkeypatch.setenv("GOSSIP_TENANT", tmp_path.name)
