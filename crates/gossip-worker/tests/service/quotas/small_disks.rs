@@ -97,11 +97,9 @@ async fn every_accepted_run_finishes_through_a_restart_and_a_snapshot_transfer()
     let (most, rest) = runs.split_at(runs.len() * 4 / 5);
     finish(most).await;
     for index in 0..2 {
+        let node_client = cluster.long_attempt_at(index);
         // A node keeps at most 10,000 entries before its snapshot, so n3 needs that snapshot.
-        until("a snapshot", async || {
-            cluster.long_attempt_at(index).status().await.unwrap().snapshot_index > behind + 20_000
-        })
-        .await;
+        until("a snapshot", async || node_client.status().await.unwrap().snapshot_index > behind + 20_000).await;
     }
     cluster.nodes[2].start();
     cluster.nodes[0].kill();
@@ -163,8 +161,8 @@ async fn on_nearly_full_disks_new_data_is_refused_and_all_else_is_served() {
     for (index, node) in cluster.nodes.iter().enumerate() {
         until("a warning", async || node.log().contains("a snapshot waits for disk space")).await;
         fs::remove_file(disks.join(&node.name).join("other")).unwrap();
-        until("a snapshot", async || cluster.long_attempt_at(index).status().await.unwrap().snapshot_index > 1_000)
-            .await;
+        let node_client = cluster.long_attempt_at(index);
+        until("a snapshot", async || node_client.status().await.unwrap().snapshot_index > 1_000).await;
     }
     until("new data", accepts_data).await;
 }
