@@ -13,6 +13,9 @@ use crate::ports::free_address;
 use crate::programs::{isolated, path};
 use crate::wait::{holds_in_time, until};
 
+/// How many lines of each node's log a failed test prints.
+const LOG_LINES_ON_FAILURE: usize = 12;
+
 /// A `gossip-worker` process, which is killed when this value is dropped. Each method panics if it fails.
 #[derive(Debug)]
 pub struct Node {
@@ -131,6 +134,13 @@ impl Drop for Node {
             // Both calls fail only if the process is already gone.
             let _ = child.kill();
             let _ = child.wait();
+        }
+        // The log is in a temporary folder, which is about to be removed.
+        if std::thread::panicking() {
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            let last_lines = &lines[lines.len().saturating_sub(LOG_LINES_ON_FAILURE)..];
+            eprintln!("the end of the log of {}:\n{}", self.name, last_lines.join("\n"));
         }
     }
 }
