@@ -1,26 +1,24 @@
 //! A node whose disk was rolled back to an older copy cannot cause the loss of acknowledged writes.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use gossip_client::{Consistency, OpId, ShardStatus};
+use nix::sys::signal::Signal;
 
+use crate::damage::copy;
 use crate::kit::{Cluster, RUN, until};
 
 const LEASE: Duration = Duration::from_secs(600);
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).unwrap();
-        }
-    }
+async fn term_of(cluster: &Cluster, node: usize) -> u64 {
+    cluster.long_attempt_at(node).status().await.unwrap().term
+}
+
+/// Creates a new run.
+async fn write(cluster: &Cluster) {
+    let op = OpId::random();
+    cluster.client.create_run(op, &op.to_string(), Vec::new()).await.unwrap();
 }
 
 #[tokio::test]
@@ -76,20 +74,32 @@ async fn a_node_with_entries_that_the_majority_lost_exits_and_keeps_them() {
     let data = cluster.folder.path().join("n3");
     let old = cluster.folder.path().join("old");
     cluster.nodes[1].kill();
-    // If n2 was the leader, the copy must include the next term. Otherwise that term is used twice, and its entries are
-    // indistinguishable.
-    cluster.client.create_run(OpId::random(), "elected", Vec::new()).await.unwrap();
-    copy(&data, &old);
-    let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();
-    cluster.client.complete(OpId::random(), RUN, &grant.lease, None).await.unwrap();
+    // If an election follows the copy, n2 and n3 will use its term again, and their entries are indistinguishable from
+    // those of n1.
+    let copy_and_write = async || {
+        write(&cluster).await;
+        let copied_term = term_of(&cluster, 2).await;
+        if old.exists() {
+            fs::remove_dir_all(&old).unwrap();
+        }
+        // Like a disk snapshot, the copy must show all files at one instant. Otherwise n3 rejects it as damaged.
+        cluster.nodes[2].pause();
+        copy(&data, &old);
+        cluster.nodes[2].signal(Signal::SIGCONT);
+        write(&cluster).await;
+        // With this write, n1 stores that the previous one is committed.
+        write(&cluster).await;
+        term_of(&cluster, 0).await == copied_term
+    };
+    until("a copy and later writes in one term", copy_and_write).await;
     cluster.nodes[0].kill();
     cluster.nodes[2].kill();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&old, &data).unwrap();
     cluster.nodes[1].start();
     cluster.nodes[2].start();
-    until("the two to go on without it", async || cluster.at(1).get_run(RUN, Consistency::Linearizable).await.is_ok())
-        .await;
+    let serves = async || cluster.at(1).get_run(RUN, Consistency::Linearizable).await.is_ok();
+    until("n2 and n3 to serve without n1", serves).await;
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(3), "{}", cluster.nodes[0].log());
     assert!(
