@@ -33,10 +33,10 @@ async fn a_caller_reads_its_own_writes_from_any_node() {
 #[tokio::test]
 async fn a_rejected_read_reports_its_index_and_a_read_at_a_future_index_times_out() {
     let cluster = Cluster::start(1, &[]).await;
-    let node = cluster.at(0);
+    let node = cluster.long_attempt_at(0);
     let (refused, place) = with_place(node.at_least(1).get_run("none", Consistency::Stale)).await;
     assert_eq!(refused.unwrap_err().reason, "RUN_NOT_FOUND");
     assert!(place.is_some_and(|place| place.index > 0), "{place:?}");
-    let (waited, place) = with_place(node.at_least(1 << 40).get_run("none", Consistency::Stale)).await;
+    let (waited, place) = with_place(cluster.at(0).at_least(1 << 40).get_run("none", Consistency::Stale)).await;
     assert!(matches!(waited, Err(Error { definite: true, .. })) && place.is_none(), "{waited:?}");
 }

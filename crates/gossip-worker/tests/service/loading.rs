@@ -38,7 +38,7 @@ async fn a_loading_node_reports_its_status_rejects_calls_and_can_be_stopped() {
     assert_eq!((&status.node[..], status.node_id, status.ready), ("n1", 1, false));
     let table = gossipctl(cluster.client.endpoints(), &["status"]);
     assert!(String::from_utf8_lossy(&table.stdout).contains("loading"), "{table:?}");
-    let error = cluster.at(0).create_run(OpId::random(), "early", Vec::new()).await.unwrap_err();
+    let error = cluster.long_attempt_at(0).create_run(OpId::random(), "early", Vec::new()).await.unwrap_err();
     assert!(error.definite && error.reason == "NOT_LEADER" && error.message.contains("n1 is loading"), "{error}");
     let channel = Channel::from_shared(format!("http://{}", cluster.nodes[0].address)).unwrap();
     let mut health = HealthClient::new(channel.connect().await.unwrap());
