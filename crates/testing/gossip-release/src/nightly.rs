@@ -9,7 +9,7 @@ use gossip_harness::result::Status;
 use crate::environment::{self, Checkout};
 use crate::process;
 use crate::results::Results;
-use crate::rows::Row;
+use crate::rows::{Row, Verdict};
 use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::{self, Record};
 
@@ -18,7 +18,9 @@ pub(crate) fn command(selection: Selection) -> Result<Status> {
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
     let settings = Settings::read(selection, PathBuf::from(out), Purpose::Nightly)?;
     let previous = read_previous(&settings.selection)?;
-    run(Record::create(&settings)?, previous)
+    let status = run(Record::create(&settings)?, previous)?;
+    stdout::line(format_args!("\n{}: {}", settings.out.display(), Verdict::Test(status).word()));
+    Ok(status)
 }
 
 /// Must be called before anything is written, because the new results may replace the earlier ones.

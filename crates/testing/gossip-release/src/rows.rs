@@ -150,7 +150,9 @@ impl Row {
     pub(crate) fn describe(&self) -> String {
         let [what, nemesis, _, _, verdict, _, _, note, _] = self.cells();
         let note = if self.note.is_empty() { String::new() } else { format!(" ({note})") };
-        format!("{verdict}: {}, {what}: {nemesis}{note}", self.tier.name())
+        let what = if self.what.is_empty() { String::new() } else { format!(", {what}") };
+        let nemesis = if self.nemesis.is_empty() { String::new() } else { format!(": {nemesis}") };
+        format!("{verdict}: {}{what}{nemesis}{note}", self.tier.name())
     }
 
     /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
@@ -196,10 +198,11 @@ pub(crate) fn list(title: &str, lines: &[String]) -> String {
     if lines.is_empty() { String::new() } else { format!("\n## {title}\n\n- {}\n", lines.join("\n- ")) }
 }
 
-/// The lists of the rows that did not pass, and of those that needed several attempts.
+/// The lists of the rows that did not pass, and of those that passed only after several attempts.
 pub(crate) fn problems(rows: &[Row]) -> String {
     let not_valid: Vec<String> = rows.iter().filter(|row| row.is_problem()).map(Row::describe).collect();
-    let repeated: Vec<String> = rows.iter().filter(|row| row.repeats() > 0).map(Row::describe).collect();
+    let passed = rows.iter().filter(|row| !row.is_problem());
+    let repeated: Vec<String> = passed.filter(|row| row.repeats() > 0).map(Row::describe).collect();
     list("Not valid", &not_valid) + &list("Repeated", &repeated)
 }
 

@@ -5,6 +5,7 @@ mod gaps;
 mod guarantees;
 mod untested;
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -13,7 +14,7 @@ use gossip_harness::result::Status;
 
 use self::document::Document;
 use crate::environment::{self, Checkout, Facts};
-use crate::results::Results;
+use crate::results::{self, Results};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::Record;
@@ -43,14 +44,24 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
     ensure!(!checkout.has_changes, BadInput("the checkout has changes that are not committed".into()));
     let work = Path::new("target/signoff").join(&version);
     if from.is_empty() {
-        from.push(run_nightly(selection, work.join("nightly"), &checkout.commit)?);
+        from.push(run_nightly(selection, work.join(results::SIGNOFF_FOLDER), &checkout.commit)?);
     }
 
     let mut rows = Vec::new();
     let mut facts = Facts::default();
     let mut gaps = Vec::new();
+    let mut merged = HashMap::new();
     for folder in &from {
         let (its_rows, its_facts) = read_folder(folder, &checkout.commit).map_err(BadInput)?;
+        let contents = (rows::to_tsv(&its_rows), its_facts.to_tsv());
+        if let Some(other) = merged.insert(contents, folder) {
+            stdout::line(format_args!(
+                "{} has the same results as {}; they count once",
+                folder.display(),
+                other.display()
+            ));
+            continue;
+        }
         if its_facts.get(environment::ENDED).is_none() {
             gaps.push(format!("{}: nightly did not finish there", folder.display()));
         }

@@ -67,8 +67,15 @@ impl Document<'_> {
 
     fn longest_outage(&self, count: &str) -> String {
         rows::highest(count, self.rows).map_or("not measured".into(), |(ms, row)| {
-            format!("{:.1} s: {}, {} under {}", ms as f64 / 1000.0, row.tier.name(), row.what, row.nemesis)
+            let seconds = ms as f64 / 1000.0;
+            let verdict = row.verdict.word();
+            format!("{seconds:.1} s: {}, {} under {} ({verdict})", row.tier.name(), row.what, row.nemesis)
         })
+    }
+
+    fn program_version(&self) -> String {
+        let built = env!("CARGO_PKG_VERSION");
+        if built == self.version { built.into() } else { format!("**{built}, not {}**", self.version) }
     }
 
     fn runs(&self) -> String {
@@ -80,7 +87,7 @@ impl Document<'_> {
     fn overview(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
         writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
-        writeln!(f, "| version of the programs | {} |", env!("CARGO_PKG_VERSION"))?;
+        writeln!(f, "| version of the programs | {} |", self.program_version())?;
         for name in [environment::COMMIT, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }

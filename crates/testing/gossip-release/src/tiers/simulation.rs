@@ -97,7 +97,10 @@ fn row(Level { level, verdict, first_seed, seeds, applies, seconds, unreached, r
         seed: first_seed.to_string(),
         seconds: Some(seconds.round() as u64),
         checks: format!("{seeds} seeds, {applies} applies"),
-        command: format!("gossip-sim sweep --levels {level} --seed {first_seed} --seeds {}", seeds.max(1)),
+        command: format!(
+            "gossip-sim sweep --levels {level} --seed {first_seed} --seeds {} --any-coverage",
+            seeds.max(1)
+        ),
         ..Row::new(Tier::Simulation, &format!("level {level}"), Verdict::Test(status), note)
     }
 }

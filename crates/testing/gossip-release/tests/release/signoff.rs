@@ -68,10 +68,10 @@ fn a_sign_off_with_every_run_is_valid() {
     let bugs = mutants::OF_PROPERTIES.len();
     for line in [
         "| verdict | **valid** |",
-        concat!("| version of the programs | ", env!("CARGO_PKG_VERSION"), " |"),
+        concat!("| version of the programs | **", env!("CARGO_PKG_VERSION"), ", not 1.0.0** |"),
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
         &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
-        "| longest outage | 2.5 s: * under * |",
+        "| longest outage | 2.5 s: * under * (valid) |",
         "| longest outage with a healthy majority | 0.5 s: *",
         "| Linearizability (L) | PASS | * | stale-read |",
         "| Exactly-once commit (S9) | PASS | * | scan-resumes-one-key-late |",
@@ -126,10 +126,10 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/^test/{p;s/make test/lint/;s/valid/skipped/}", 2, "- tier test: skipped lint, *"),
         (r"/^maelstrom/s/valid/skipped/", 2, "- tier maelstrom: skipped *"),
         (r"/^ended/d", 2, "- edited: nightly did not finish there"),
-        (r"/^test/s/valid/valld/", 2, "- unknown: test, make test: -"),
-        (r"/^test/s/valid/INVALID/", 1, "- INVALID: test, make test: -"),
-        (r"/^mutants\tstale-read/s/caught/unproven/", 2, "- unproven: mutants, stale-read: -"),
-        (r"/^mutants\tstale-read/s/caught/MISSED/;/level 3/d", 1, "- MISSED: mutants, stale-read: -"),
+        (r"/^test/s/valid/valld/", 2, "- unknown: test, make test"),
+        (r"/^test/s/valid/INVALID/", 1, "- INVALID: test, make test"),
+        (r"/^mutants\tstale-read/s/caught/unproven/", 2, "- unproven: mutants, stale-read"),
+        (r"/^mutants\tstale-read/s/caught/MISSED/;/level 3/d", 1, "- MISSED: mutants, stale-read"),
     ] {
         checkout.expect(0, &format!("mkdir -p edited && cp all/*.tsv edited && sed -i '{edit}' edited/*.tsv"));
         checkout.expect(code, "tools/signoff 1 --from edited");
@@ -165,6 +165,18 @@ fn a_sign_off_without_the_long_runs_is_unknown() {
 }
 
 #[test]
+fn results_that_are_given_twice_count_once() {
+    let checkout = jepsen_stub::checkout();
+    let version = env!("CARGO_PKG_VERSION");
+    checkout.expect(0, "tools/nightly jepsen --workload lock --nemesis combined && cp -r out copy");
+    let output = checkout.expect(2, &format!("tools/signoff {version} --from out out copy"));
+    assert_line(&output, "copy has the same results as out; they count once");
+    let document = checkout.read(&format!("signoff-{version}.md"));
+    assert_line(&document, "| jepsen | 1 valid | *");
+    assert_line(&document, &format!("| version of the programs | {version} |"));
+}
+
+#[test]
 fn a_refused_sign_off_changes_nothing() {
     let checkout = jepsen_stub::checkout();
     let signoff = "tools/signoff 1 --workload crash-recovery --nemesis none jepsen";
@@ -180,6 +192,7 @@ fn a_refused_sign_off_changes_nothing() {
     };
     refused(signoff, "target/signoff/1/nightly contains earlier results");
     refused("tools/signoff 1 --from nowhere", "nowhere: no nightly results");
+    refused("tools/signoff 1 --from target/signoff/1", "try target/signoff/1/nightly");
     checkout.write("cut/rows.tsv", "jepsen\tcrash-recovery\tnone");
     refused("tools/signoff 1 --from cut", "cut/rows.tsv:1: 3 fields instead of 10");
     checkout.write("tracked", "edited");

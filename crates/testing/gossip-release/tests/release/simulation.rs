@@ -23,10 +23,11 @@ fn make_sim_fails_unless_the_sweep_passes() {
 fn a_sweep_that_is_too_short_is_unknown() {
     let checkout = Checkout::new();
     shorten(&checkout, "\"$@\" --unjudged", "");
-    checkout.expect(2, "tools/nightly simulation");
+    let output = checkout.expect(2, "tools/nightly simulation");
+    assert_eq!(output.lines().last(), Some("out: unknown"));
     checkout.assert_row(
         "simulation|level 2|drawn|drawn|1188045027|unknown|#|1 seeds, * applies|never reached: *|\
-         gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1",
+         gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1 --any-coverage",
     );
     assert_eq!(checkout.rows_in("out").len(), 3);
 }
