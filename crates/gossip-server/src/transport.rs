@@ -8,6 +8,7 @@ mod alive;
 mod codec;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod greeter;
 mod inbound;
 mod link;
 mod liveness;
@@ -127,6 +128,12 @@ pub enum Refused {
     Behind(Level, u32),
 }
 
+impl Refused {
+    fn no_response() -> Self {
+        Refused::Unreachable("no response".into())
+    }
+}
+
 impl std::fmt::Display for Refused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -178,19 +185,20 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
 /// # Errors
 /// The peer is unreachable or rejects this node.
 pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result<v1::GreetResponse, Refused> {
-    send_greeting(channel, hello, look).await.map(tonic::Response::into_inner)
+    send_greeting(channel, hello, look, GREETING_TIMEOUT).await.map(tonic::Response::into_inner)
 }
 
 async fn send_greeting(
     channel: Channel,
     hello: v1::PeerHello,
     look: bool,
+    timeout: Duration,
 ) -> Result<tonic::Response<v1::GreetResponse>, Refused> {
     let request = v1::GreetRequest { hello: Some(hello), look };
     let mut client = PeerServiceClient::new(channel);
-    match tokio::time::timeout(GREETING_TIMEOUT, client.greet(request)).await {
+    match tokio::time::timeout(timeout, client.greet(request)).await {
         Ok(Ok(response)) => Ok(response),
-        Err(_) => Err(Refused::Unreachable("no response".into())),
+        Err(_) => Err(Refused::no_response()),
         Ok(Err(status)) => {
             let detail = ErrorDetail::from_status(&status);
             let ours = gossip_proto::errors::reason(&detail.reason).is_some();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use gossip_core::mutants::Mutant;
 use raft::eraftpb::MessageType;
 
+use super::greeter::Greeter;
 use super::presence::Presence;
 use super::queue::Waiting;
 use super::session::{End, Peer, Session};
@@ -39,12 +40,13 @@ pub(super) async fn run(
     let mut retry = FIRST_RETRY;
     let mut failures = FailureLog::default();
     let mut token = 0;
+    let mut greeter = Greeter::default();
     while !is_removed(&core, peer.id) {
         let mut slowest = SLOWEST_RETRY;
         let started = Instant::now();
         let presence = Presence::own(addresses.own().as_deref(), std::mem::take(&mut token));
         let session = Session { local: &local, peer: &peer, core: &core };
-        match session.run(&presence, &mut queue).await {
+        match session.run(&mut greeter, &presence, &mut queue).await {
             End::QueueClosed => return,
             End::Lost(problem) => {
                 if started.elapsed() >= MIN_STABLE_TIME {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::BoxFuture;
 use gossip_core::consensus::is_measurement;
 use gossip_proto::errors::{ErrorDetail, reason};
 use gossip_proto::v1;
@@ -17,9 +18,10 @@ use tonic::Request;
 use tonic::transport::Channel;
 
 use super::codec::{self, frame};
+use super::greeter::{Greeted, Greeter};
 use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
-use super::{DATA_LANE, Local, Refused, connect_link, liveness, mark_data_lane, send_greeting, snapshot};
+use super::{DATA_LANE, Local, Refused, liveness, mark_data_lane, snapshot};
 use crate::driver::Handle;
 use crate::system::runtime::when_woken;
 
@@ -61,16 +63,16 @@ pub(super) struct Session<'a> {
     pub(super) core: &'a Handle,
 }
 
-struct Connection {
+struct Connection<'a> {
     channel: Channel,
+    ca_removed: BoxFuture<'a, ()>,
     /// The peer's build knows neither the data lane nor pings.
     is_old: bool,
 }
 
-impl Session<'_> {
-    pub(super) async fn run(&self, presence: &Presence, queue: &mut Waiting) -> End {
-        let ca_removed = self.local.auth.ca_removed();
-        let Connection { channel, is_old } = match self.connect().await {
+impl<'a> Session<'a> {
+    pub(super) async fn run(&self, greeter: &mut Greeter<'a>, presence: &Presence, queue: &mut Waiting) -> End {
+        let Connection { channel, ca_removed, is_old } = match self.connect(greeter).await {
             Ok(connection) => connection,
             Err(refused) => return End::Refused(refused),
         };
@@ -98,8 +100,9 @@ impl Session<'_> {
 
     async fn run_data_lane(&self, waiting: &mut mpsc::Receiver<Box<Message>>) -> End {
         let deadline = Instant::now() + DATA_LANE_TIMEOUT;
-        let Connection { channel, is_old } = loop {
-            match self.connect().await {
+        let mut greeter = Greeter::default();
+        let Connection { channel, is_old, .. } = loop {
+            match self.connect(&mut greeter).await {
                 Ok(connection) => break connection,
                 // A peer with many clients accepts few new connections, so keep the one that it has accepted.
                 Err(Refused::Unreachable(_)) if Instant::now() < deadline => sleep(DATA_LANE_RETRY).await,
@@ -115,15 +118,15 @@ impl Session<'_> {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, Refused> {
-        let channel = connect_link(&self.peer.address, &self.local.auth.dialer()).await?;
-        let greeting = send_greeting(channel.clone(), self.local.hello(self.peer.id), false).await?;
-        let knows = greeting.get_ref().level;
+    async fn connect(&self, greeter: &mut Greeter<'a>) -> Result<Connection<'a>, Refused> {
+        let Greeted { channel, response, ca_removed } =
+            greeter.attempt(self.local, self.peer.id, &self.peer.address).await?;
+        let knows = response.get_ref().level;
         let level = *self.core.level().borrow();
         if knows < level.0 {
             return Err(Refused::Behind(level, knows));
         }
-        Ok(Connection { channel, is_old: !greeting.metadata().contains_key(DATA_LANE) })
+        Ok(Connection { channel, ca_removed, is_old: !response.metadata().contains_key(DATA_LANE) })
     }
 
     /// The buffer of a new stream, which begins with the hello.

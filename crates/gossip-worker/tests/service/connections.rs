@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use gossip_client::{OpId, Options};
+use gossip_client::{Consistency, OpId, Options};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -28,10 +29,24 @@ async fn hold(address: String) {
 
 #[tokio::test]
 async fn clients_that_use_all_connections_do_not_keep_a_peer_from_reconnecting() {
+    restart_a_peer_beside(300).await;
+}
+
+/// With this many clients, a new connection waits in the backlog for longer than the timeout of a greeting.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_peer_keeps_its_place_in_a_long_backlog() {
+    let (_, most_files) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, most_files, most_files).unwrap();
+    restart_a_peer_beside(1_200).await;
+}
+
+/// Restarts a follower while this many clients compete for the leader's connections.
+async fn restart_a_peer_beside(clients: usize) {
     let mut cluster = Cluster::with_files(3, 150).await;
     let leader = cluster.leader().await;
     let mut callers = JoinSet::new();
-    for _ in 0..300 {
+    for _ in 0..clients {
         callers.spawn(hold(cluster.nodes[leader].address.clone()));
     }
     until("the connection limit", async || cluster.nodes[leader].log().contains("too many connections")).await;
@@ -39,7 +54,8 @@ async fn clients_that_use_all_connections_do_not_keep_a_peer_from_reconnecting()
     cluster.nodes[other].kill();
     cluster.nodes[other].start();
     let client = cluster.at(other);
-    until("the node that comes back", async || client.status().await.is_ok_and(|status| status.ready)).await;
+    // The node is ready as soon as it hears from the leader. Only this read needs its own connection to the leader.
+    until("a read at the restarted node", async || client.get_quota(Consistency::Linearizable).await.is_ok()).await;
     // A new client is rejected, and its request has no effect.
     let options = Options { deadline: Duration::from_secs(1), ..Options::default() };
     let late = gossip_client::Client::lazy(vec![cluster.nodes[leader].address.clone()], options).unwrap();
