@@ -195,9 +195,10 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         let mut check = finish(id, tally, options.required.contains(&id), note(id, &facts));
         if id == Invariant::S6 {
             check = limit_after_failed_heal(check, &facts);
-        }
-        if matches!(id, Invariant::S6 | Invariant::G1) {
             check = options.starvation.excuse(check, Starvation::RECOVERY_NS);
+        }
+        if id == Invariant::G1 {
+            check = options.starvation.excuse(check, Starvation::CONVERGENCE_NS);
         }
         checks.push(check);
     }

@@ -24,7 +24,7 @@ impl Starvation {
     pub const RECOVERY_NS: i64 = 180_000_000_000;
 
     /// The shortest of those phases, in which gossip converges.
-    const SHORTEST_PHASE_NS: i64 = 15_000_000_000;
+    pub(super) const CONVERGENCE_NS: i64 = 15_000_000_000;
 
     /// If starvation in the `window` before `time` can explain a missed deadline, returns `missed` with that reason.
     ///
@@ -32,7 +32,7 @@ impl Starvation {
     pub fn explain(&self, missed: &str, time: i64, window: i64) -> Option<String> {
         let overlaps =
             |period: &RangeInclusive<i64>| *period.start() <= time && time.saturating_sub(window) <= *period.end();
-        let mut phases = [Self::SHORTEST_PHASE_NS, Self::RECOVERY_NS / 3, window].into_iter();
+        let mut phases = [Self::CONVERGENCE_NS, Self::RECOVERY_NS / 3, window].into_iter();
         let stalled = phases.any(|phase| phase <= window && self.stall(time.saturating_sub(phase), time) > phase / 4);
         (stalled || self.periods.iter().any(overlaps)).then(|| starved(missed))
     }

@@ -69,6 +69,22 @@ fn only_a_long_stall_explains_a_missed_deadline() {
 }
 
 #[test]
+fn only_a_stall_during_convergence_explains_different_views() {
+    const S: i64 = 1_000_000_000;
+    let final_view = |node: &str, version: u32| {
+        let value = format!(r#":node "{node}" :final? true :view {{"n1" {{"applied" {version}}}}}"#);
+        call("read-view", &value, ":type :ok", 80 * S as u64)
+    };
+    let ops = history::read_str(&(final_view("n1", 7) + &final_view("n2", 1))).unwrap();
+    let validity = |stall| {
+        let starvation = Starvation { periods: Vec::new(), stalls: vec![stall] };
+        judge(&ops, &Options { starvation, ..Options::default() }).unwrap().validity
+    };
+    assert_eq!(validity(0..=60 * S), Validity::False);
+    assert_eq!(validity(70 * S..=75 * S), Validity::Unknown);
+}
+
+#[test]
 fn a_stall_extends_the_gossip_bound_by_its_length() {
     let late = call("publish", r#":node "n1" :key "applied" :version 7"#, ":type :ok", 1) + &view(3, 100);
     let fails = |until: i64| {
