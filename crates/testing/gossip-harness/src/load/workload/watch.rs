@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossip_client::{Health, Member};
+use gossip_client::Member;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::caller::Caller;
 use super::reads::NodeAddress;
-use super::values::version;
+use super::values;
 
 /// The pause between two rounds of final views.
 const FINAL_INTERVAL: Duration = Duration::from_millis(125);
@@ -87,28 +87,25 @@ impl Watcher {
         }
     }
 
+    /// Compares the views as the history records them, because those are what invariant G1 compares.
     fn is_settled(&self, views: &[Option<Vec<Member>>]) -> bool {
-        let Some(summaries) = views.iter().map(|view| view.as_deref().map(summarize)).collect::<Option<Vec<_>>>()
-        else {
-            return false;
-        };
-        let up_to_date = |(versions, _): &Summary| {
-            self.published.iter().all(|(fact, version)| versions.get(fact).is_some_and(|seen| seen >= version))
-        };
-        summaries.iter().all(up_to_date) && summaries.windows(2).all(|pair| pair[0] == pair[1])
+        let Some(views) = views.iter().map(Option::as_deref).collect::<Option<Vec<_>>>() else { return false };
+        let are_equal = views.windows(2).all(|pair| values::view(pair[0]) == values::view(pair[1]));
+        are_equal && views.iter().all(|view| self.is_up_to_date(view))
+    }
+
+    fn is_up_to_date(&self, view: &[Member]) -> bool {
+        let versions = versions(view);
+        self.published.iter().all(|(fact, version)| versions.get(fact).is_some_and(|seen| seen >= version))
     }
 }
 
-/// The versions in a view, and the nodes that it does not show as alive.
-type Summary = (Versions, BTreeSet<String>);
-
-fn summarize(view: &[Member]) -> Summary {
+fn versions(view: &[Member]) -> Versions {
     let facts = view.iter().flat_map(|member| {
-        let versions = member.facts.iter().filter_map(|(key, value)| Some((key, version(key, value)?)));
+        let versions = member.facts.iter().filter_map(|(key, value)| Some((key, values::version(key, value)?)));
         versions.map(|(key, version)| ((member.node.clone(), key.clone()), version))
     });
-    let unwell = view.iter().filter(|member| member.health() != Health::Alive).map(|member| member.node.clone());
-    (facts.collect(), unwell.collect())
+    facts.collect()
 }
 
 /// Describes a view that lists a node twice.
@@ -120,7 +117,7 @@ fn twice((node, view): (&NodeAddress, &Option<Vec<Member>>)) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use gossip_client::Options;
+    use gossip_client::{Health, Options};
 
     use super::*;
     use crate::load::workload::{Duplicates, Start};
@@ -162,6 +159,17 @@ mod tests {
         let mut dead = now();
         dead[0].health = Health::Dead.into();
         assert!(!watcher.is_settled(&[Some(now()), Some(dead)]), "the views disagree on which nodes are alive");
+    }
+
+    #[test]
+    fn every_recorded_entry_must_agree_even_without_a_version() {
+        let watcher = watcher();
+        let is_settled = |key, values: [&str; 2]| {
+            watcher.is_settled(&values.map(|value| Some(vec![member("n1", &[("applied", "41"), (key, value)])])))
+        };
+        assert!(!is_settled("role", ["candidate", "follower"]));
+        assert!(!is_settled("build", ["0.3.0", "0.4.0"]));
+        assert!(is_settled("load", ["1", "2"]), "the history does not record this entry");
     }
 
     #[test]
