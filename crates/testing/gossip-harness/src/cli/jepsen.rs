@@ -272,12 +272,15 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     let report = text(&info, &verdict, ops);
     // Printed first, so that a full disk cannot prevent the verdict from being reported.
     stdout::text(&report);
+    // The result file belongs to the command that ran the test. By now, it may hold the result of a later run.
+    let was_judged = folder.file("verdict.edn").exists();
+    let result_file = note.text("result-file").ok().filter(|_| !was_judged);
     folder.keep_original_reports()?;
     folder.write("report.txt", &report)?;
     folder.write("verdict.edn", &results_edn(&info, &verdict))?;
     folder.write(result::FILE, &result.to_json()?)?;
     folder.write("report.html", &html(&info, &verdict, ops, &logs)?)?;
-    if let Ok(file) = note.text("result-file") {
+    if let Some(file) = result_file {
         let copy = RunResult { folder: Some(note.text("folder")?.into()), ..result };
         fs::write(&file, copy.to_json()?).with_context(|| format!("writing {file}"))?;
     }
@@ -419,6 +422,23 @@ mod tests {
             assert_eq!((result.verdict, result.retryable), expected, "{report}");
             assert!(report.contains("the run crashed: n1 "), "{report}");
         }
+    }
+
+    #[test]
+    fn judging_a_run_again_keeps_the_result_file_of_a_later_run() {
+        let folder = tempfile::tempdir().unwrap();
+        let result_file = folder.path().join("latest.json");
+        let note = format!(
+            r#"{{:workload "full-lifecycle" :nemesis "none" :nodes ["n1"] :concurrency 1 :seed 1 :digest "d"
+                :command "lein run test" :crash "no node started" :folder "store/1" :result-file {result_file:?}}}"#
+        );
+        fs::write(folder.path().join(NOTE), note).unwrap();
+        let code = judge(folder.path()).unwrap();
+        assert!(fs::read_to_string(&result_file).unwrap().contains("store/1"));
+
+        fs::write(&result_file, "a later result").unwrap();
+        assert_eq!(judge(folder.path()).unwrap(), code);
+        assert_eq!(fs::read_to_string(&result_file).unwrap(), "a later result");
     }
 
     #[test]
