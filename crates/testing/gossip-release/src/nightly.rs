@@ -8,7 +8,7 @@ use gossip_harness::result::Status;
 
 use crate::environment::{self, Checkout};
 use crate::process;
-use crate::results::Results;
+use crate::results::{self, Results};
 use crate::rows::{Row, Verdict};
 use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::{self, Record};
@@ -18,6 +18,7 @@ pub(crate) fn command(selection: Selection) -> Result<Status> {
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
     let settings = Settings::read(selection, PathBuf::from(out), Purpose::Nightly)?;
     let previous = read_previous(&settings.selection)?;
+    let _lock = results::lock(&settings.out)?;
     let status = run(Record::create(&settings)?, previous)?;
     stdout::line(format_args!("\n{}: {}", settings.out.display(), Verdict::Test(status).word()));
     Ok(status)

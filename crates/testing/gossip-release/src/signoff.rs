@@ -88,7 +88,9 @@ fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<P
     }
     let mut settings = Settings::read(selection, out, Purpose::Signoff)?;
     let previous = nightly::read_previous(&settings.selection)?;
-    let record = if settings.out.exists() {
+    let has_results = settings.out.exists();
+    let _lock = results::lock(&settings.out)?;
+    let record = if has_results {
         let shown = settings.out.display().to_string();
         resume(&mut settings, commit).map_err(|error| BadInput(format!("{error:#}. To start again, remove {shown}")))?
     } else {
@@ -107,7 +109,10 @@ fn resume<'a>(settings: &'a mut Settings, commit: &str) -> Result<Record<'a>> {
     );
     let [seed, sizes] = [environment::MASTER_SEED, environment::SIZES].map(|name| facts.get(name).unwrap_or("unknown"));
     let is_same_seed = settings::variable("NIGHTLY_SEED").is_none_or(|wanted| wanted == seed);
-    ensure!(is_same_seed && sizes == settings.sizes(), "the interrupted sign-off has master seed {seed}, {sizes}");
+    ensure!(
+        is_same_seed && sizes == settings.sizes(),
+        "the interrupted sign-off has master seed {seed}, {sizes}, and resumes only with these settings"
+    );
     settings.master_seed = seed.into();
     stdout::line(format_args!("resuming the interrupted sign-off in {shown}"));
     Record::resume(settings, rows, facts)

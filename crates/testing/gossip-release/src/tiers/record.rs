@@ -1,11 +1,10 @@
 //! The results of a nightly run. They are saved after every row, so a run that is killed keeps its partial results,
 //! and can be resumed.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
@@ -13,12 +12,9 @@ use crate::comparison;
 use crate::environment::{self, Facts};
 use crate::pool::{self, Next};
 use crate::process::{self, Exit};
-use crate::results::Results;
+use crate::results::{self, Results, STEPS_FILE};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Settings, Tier};
-
-/// The file with a line for each finished step: the number of rows at its end, a tab, and its name.
-const STEPS_FILE: &str = "steps.tsv";
 
 #[derive(Debug)]
 pub(crate) struct Record<'a> {
@@ -48,7 +44,6 @@ impl<'a> Record<'a> {
         facts.add(environment::MASTER_SEED, &settings.master_seed);
         facts.add(environment::SIZES, settings.sizes());
         facts.add("begun", environment::now());
-        process::create_folder(&settings.out)?;
         let mut record = Record {
             settings,
             facts,
@@ -64,9 +59,8 @@ impl<'a> Record<'a> {
 
     /// Continues an interrupted run. Its unfinished step runs again, and keeps only its failures.
     pub(crate) fn resume(settings: &'a Settings, mut rows: Vec<Row>, mut facts: Facts) -> Result<Self> {
-        let steps = read_steps(&settings.out.join(STEPS_FILE))?;
+        let steps = results::read_steps(&settings.out, &rows)?;
         let finished = steps.last().map_or(0, |(count, _)| *count);
-        ensure!(finished <= rows.len(), "{} lacks rows of finished steps", rows::FILE);
         let unfinished = rows.split_off(finished);
         rows.extend(unfinished.into_iter().filter(|row| row.verdict.status() == Some(Status::Fail)));
         // The machine or its tools may have changed since the interruption.
@@ -243,12 +237,6 @@ impl Progress {
             stdout::line(format_args!("step {} of {total}; this tier needs about {time} more", total - left));
         }
     }
-}
-
-fn read_steps(path: &Path) -> Result<Vec<(usize, String)>> {
-    let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-    let parse = |line: &str| line.split_once('\t').and_then(|(count, name)| Some((count.parse().ok()?, name.into())));
-    text.lines().map(|line| parse(line).with_context(|| format!("{}: not a step: {line}", path.display()))).collect()
 }
 
 /// The row for runs that were planned but have no result.

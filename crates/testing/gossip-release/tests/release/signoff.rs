@@ -27,6 +27,7 @@ const VERIFY: &str = r#"printf '{"runs": [{"seed": 1, "verdict": "PASS", "why": 
 /// A checkout whose folder `all` has passing rows of every tier.
 ///
 /// Those of the planned runs and of Jepsen's planted bugs come from a sign-off with stubs. The others are written here.
+/// It has no list of steps, so that tests can remove rows.
 fn passed() -> Checkout {
     let checkout = jepsen_stub::checkout();
     for bug in mutants::OF_PROPERTIES {
@@ -37,7 +38,7 @@ fn passed() -> Checkout {
     checkout.write("local.json", &thorough_run().to_json().expect("JSON"));
     checkout.script("target/release/gossip-verify", VERIFY);
     checkout.expect(2, "JEPSEN_MUTANT_SEED= tools/signoff 0 local jepsen jepsen-mutants");
-    checkout.expect(0, "mv target/signoff/0/nightly all");
+    checkout.expect(0, "mv target/signoff/0/nightly all && rm all/steps.tsv");
     let mut rows = checkout.read("all/rows.tsv");
     for event in Event::ALL {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
@@ -174,6 +175,30 @@ fn results_that_are_given_twice_count_once() {
     let document = checkout.read(&format!("signoff-{version}.md"));
     assert_line(&document, "| jepsen | 1 valid | *");
     assert_line(&document, &format!("| version of the programs | {version} |"));
+}
+
+#[test]
+fn results_that_have_lost_a_row_are_refused() {
+    let checkout = jepsen_stub::checkout();
+    prepare(&checkout, "lock.none.", &[violation(&["S1"])]);
+    checkout.expect(1, "tools/nightly jepsen --workload lock --nemesis none,combined");
+    checkout.expect(1, "tools/signoff 1 --from out");
+    checkout.expect(0, "sed -i /INVALID/d out/rows.tsv");
+    let output = checkout.expect(254, "tools/signoff 1 --from out");
+    assert!(output.contains("out/rows.tsv lacks rows of finished steps"), "{output}");
+}
+
+#[test]
+fn a_second_run_cannot_write_to_the_folder_of_a_running_one() {
+    for program in ["tools/nightly", "tools/signoff 1"] {
+        let checkout = jepsen_stub::checkout();
+        let command = format!("{program} jepsen --workload lock --nemesis none");
+        let start_second = format!("{command} >second.log 2>&1 || echo exit $? >>second.log; {}", violation(&["S1"]));
+        prepare(&checkout, "lock.none.", &[start_second, pass()]);
+        checkout.expect(1, &command);
+        assert_line(&checkout.read("second.log"), "*another run is still writing to *");
+        assert_line(&checkout.read("second.log"), "exit 254");
+    }
 }
 
 #[test]
