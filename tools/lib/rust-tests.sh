@@ -17,16 +17,37 @@ optimized_cargo() {
 
 build_optimized() { optimized_cargo build "${optimized_programs[@]}" --bin=gossip{-worker,-scan,ctl}; }
 
-# These tests mostly wait for processes and timers, so several share a processor.
-quick_tests() {
-    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 4))} cargo test --locked --workspace --no-fail-fast -- "$@"
+# Prints `--test=NAME` for each test program of the workspace.
+test_programs() {
+    local file
+    for file in crates/{,testing/}gossip-*/tests/{*.rs,*/main.rs}; do
+        if [[ -f $file && $file != */gossip-client-sim/* ]]; then
+            echo "--test=$(basename "${file%/main.rs}" .rs)"
+        fi
+    done | sort -u
 }
 
+# run_buffered SELECTION ARGUMENT...: runs the tests that one option of `cargo test` selects, and then prints all of their output.
+run_buffered() {
+    local output code=0
+    output=$(cargo test --locked --workspace --no-fail-fast "$1" -- "${@:2}" 2>&1) || code=1
+    # Locking an existing folder needs no temporary file.
+    flock tools/lib cat <<<"$output"
+    return "$code"
+}
+
+# These tests mostly wait for processes and timers. So several share a processor, and several programs run at once.
+quick_tests() (
+    export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 4))}
+    export -f run_buffered
+    { echo --lib && test_programs && printf '%s\n' --bins --doc; } |
+        xargs --max-procs="${TEST_PROGRAMS:-2}" -I{} bash -c 'run_buffered "$@"' - {} "$@"
+)
+
 slow_tests() {
-    local file program programs=()
-    for file in crates/{,testing/}gossip-*/tests/{*.rs,*/main.rs}; do
-        program=--test=$(basename "${file%/main.rs}" .rs)
-        [[ ! -f $file || $file == */gossip-client-sim/* || " ${optimized_programs[*]} " == *" $program "* ]] || programs+=("$program")
+    local program programs=()
+    for program in $(test_programs); do
+        [[ " ${optimized_programs[*]} " == *" $program "* ]] || programs+=("$program")
     done
     cargo test --locked --workspace --no-fail-fast --lib --bins "${programs[@]}" -- --ignored "$@"
 }
