@@ -21,9 +21,9 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any, NoReturn
 
-from . import _files, _identity, _objects
-from ._errors import Error
-from ._reports import Reporter
+from .. import _files, _identity, _objects
+from .._errors import Error
+from .._reports import Reporter
 
 _REMEDY = 'Open it in the function or in `setup`, and use start="spawn"'
 _READS = ("read", "readall", "readinto")

@@ -15,7 +15,7 @@ import weakref
 from types import FunctionType
 from typing import Any
 
-from . import _files
+from .. import _files
 
 
 def forget_parent() -> None:

@@ -20,9 +20,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from . import _lifeline, _reports, _shutdown, _tree
+from .. import _lifeline, _reports
+from .._serve import Handler, Server
+from . import _shutdown, _tree
 from ._inherited import Guard, Inheritance
-from ._serve import Handler, Server
 
 _LIBC = ctypes.CDLL(None)
 _PR_SET_CHILD_SUBREAPER = 36
