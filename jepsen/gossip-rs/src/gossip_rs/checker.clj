@@ -3,32 +3,55 @@
   workload's own checkers run here. `gossip-verify` then replays the history and
   writes the report. The worst of all verdicts is the run's."
   (:require
+   [clojure.tools.logging :refer [info]]
    [gossip-rs.checker.elle :as elle]
    [gossip-rs.checker.findings :as findings]
    [gossip-rs.checker.guarantees :as guarantees]
    [gossip-rs.checker.knossos :as knossos]
    [gossip-rs.checker.nodes :as nodes]
    [gossip-rs.checker.plots :as plots]
+   [gossip-rs.history :as h]
    [gossip-rs.part :as part]
    [gossip-rs.report :as report]
    [gossip-rs.verdict :as verdict]
    [gossip-rs.verify :as verify]
    [jepsen.checker :as checker]
-   [jepsen.store :as store]
-   [jepsen.util :as util]))
+   [jepsen.store :as store])
+  (:import
+   (java.util.concurrent TimeoutException)))
+
+(def ^:private progress-ms 10000)
+
+(defn time-limit-ms
+  "Ends a checker that hangs. It grows with the history, as the checkers' work does."
+  [history]
+  (+ 600000 (* 5 (count history))))
+
+(defn- await-result
+  [title limit-ms task]
+  (try
+    (loop [waited-ms progress-ms]
+      (let [result (deref task (min progress-ms limit-ms) ::running)]
+        (cond
+          (not= ::running result) result
+          (<= limit-ms waited-ms) (throw (TimeoutException. (str "after " limit-ms " ms")))
+          :else (do (info title "is still running after" (quot waited-ms 1000) "s")
+                    (recur (+ waited-ms progress-ms))))))
+    (finally
+      (future-cancel task))))
 
 (defn guarded
-  "A checker that is unknown if `inner` takes longer than `ms`, or has no verdict."
-  [ms inner]
+  "A checker that always has a verdict, also if `inner` throws, hangs or has none."
+  [k inner]
   (reify checker/Checker
     (check [_ test history opts]
-      (let [result (util/timeout ms
-                                 {:valid? :unknown
-                                  :cause  (str "timed out after " (quot ms 1000) " s")}
-                                 (checker/check inner test history opts))]
+      (let [start  #(future (h/attempt (partial checker/check inner test history opts)))
+            result (h/attempt #(await-result (findings/title k) (time-limit-ms history) (start)))]
         (if (contains? #{true false :unknown} (:valid? result))
           result
-          {:valid? :unknown, :cause "its result has no :valid?"})))))
+          {:valid?     (h/verdict (:violations result) false)
+           :cause      "its result has no :valid?"
+           :violations (:violations result)})))))
 
 (defn- common-checkers
   "In the order of the report."
@@ -52,13 +75,11 @@
   "`checkers` are the workload's, and `styles` are the nemesis's plot styles."
   [checkers styles]
   (let [rows     (concat (keys (common-checkers)) (sort (keys checkers)))
-        guard    #(update-vals % (partial guarded 600000))
-        composed (checker/compose
-                   (part/merge-distinct "checkers"
-                                        [(guard (common-checkers))
-                                         (guard checkers)
-                                         {:nodes (nodes/checker)}
-                                         (plots/checkers styles)]))]
+        all      (part/merge-distinct
+                   "checkers"
+                   [(common-checkers) checkers {:nodes (nodes/checker)} (plots/checkers styles)])
+        composed (checker/compose (into {} (for [[k inner] all]
+                                             [k (guarded k inner)])))]
     (reify checker/Checker
       (check [_ test history opts]
         (->> (findings/executed-schedule (:schedule test) history)
@@ -68,7 +89,9 @@
               input   (report-input rows test results history)
               {:keys [verdict report]} (report/write! test input)]
           (assoc results
-                 :valid? (verdict/worst [(:valid? results) (:valid? verdict)])
+                 :valid? (verdict/worst (map :valid? (list* verdict
+                                                            (:nodes results)
+                                                            (map results rows))))
                  :verdict verdict
                  :report report
                  :inherited-doubts (:inherited-doubts test)))))))

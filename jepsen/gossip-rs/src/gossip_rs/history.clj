@@ -135,12 +135,17 @@
                  :read-run   (:shards out))]
     [call record]))
 
+(def ^:dynamic ^:private *on-violation*
+  (constantly nil))
+
 (defn violation
-  "A violation of the guarantee `id`, which these calls show."
+  "Reports a violation of the guarantee `id`, which these calls show, and returns it.
+  It counts even if its checker then crashes or times out."
   [id message & calls]
-  {:id      id
-   :message message
-   :at      (vec (sort (map position calls)))})
+  (doto {:id      id
+         :message message
+         :at      (vec (sort (map position calls)))}
+    (*on-violation*)))
 
 (defn verdict
   "False if there are violations. Otherwise true if the check was `conclusive?`,
@@ -150,3 +155,19 @@
     (seq violations) false
     conclusive?      true
     :else            :unknown))
+
+(defn attempt
+  "Returns the result of `(check)`. If that throws, the result has the :error, and
+  the violations that were found until then."
+  [check]
+  (let [found (atom [])]
+    (try
+      (binding [*on-violation* (juxt *on-violation* #(swap! found conj %))]
+        (doto (check) (-> :violations dorun)))
+      (catch InterruptedException e
+        (throw e))
+      (catch Throwable e
+        {:valid?     (verdict @found false)
+         :error      (str e)
+         :trace      (mapv str (take 20 (.getStackTrace e)))
+         :violations @found}))))

@@ -16,10 +16,12 @@
     (format "%08x" number)))
 
 (defn- ->number
+  "A faulty service may return a longer key, which is rounded up."
   [k default]
-  (if k
-    (Long/parseLong k 16)
-    default))
+  (cond
+    (nil? k)        default
+    (< 8 (count k)) (inc (Long/parseLong (subs k 0 8) 16))
+    :else           (Long/parseLong k 16)))
 
 (defn- position
   "The lease's cursor, or the start of its range if it has none."

@@ -2,7 +2,7 @@
   "Has `gossip-verify` replay the history and write the run's reports."
   (:require
    [clojure.java.io :as io]
-   [clojure.tools.logging :refer [warn]]
+   [clojure.tools.logging :refer [info warn]]
    [gossip-rs.reproduction :as reproduction]
    [gossip-rs.verify :as verify]
    [jepsen.store :as store]))
@@ -28,7 +28,8 @@
   "Returns the :verdict of `gossip-verify`, and the :report as text."
   [test findings]
   (let [result (verify/check! (.getCanonicalPath (store/path! test))
-                              (merge (settings test) findings))]
+                              (merge (settings test) findings)
+                              #(info %))]
     (when-let [error (:error (:verdict result))]
       (warn "gossip-verify gave no verdict:" error))
     result))

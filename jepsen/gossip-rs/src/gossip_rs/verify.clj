@@ -147,15 +147,26 @@
     {:valid?  (get {0 true, 1 false} exit :unknown)
      :summary (str/trim (str out err))}))
 
+(defn- judge!
+  "Passes each line of standard error to `log` as it arrives. Returns :exit and :report."
+  [folder log]
+  (let [command [programs/verifier "judge" (str folder)]
+        process (.start (ProcessBuilder. ^java.util.List command))
+        report  (future (slurp (.getInputStream process)))]
+    (with-open [errors (io/reader (.getErrorStream process))]
+      (run! log (line-seq errors)))
+    {:exit (.waitFor process), :report @report}))
+
 (defn check!
   "Checks the history in a run's folder, adds `findings`, and writes the reports.
   Returns the :report as text, and the :verdict."
-  [folder findings]
+  [folder findings log]
   (let [verdict (io/file folder "verdict.edn")]
     (spit (io/file folder "run.edn") (prn-str findings))
     (io/delete-file verdict true)
-    (let [{:keys [out err]} (run "judge" folder)]
+    (let [last-line (atom nil)
+          {:keys [exit report]} (judge! folder #(log (reset! last-line %)))
+          error     (str @last-line " (exit " exit ")")]
       (if (.isFile verdict)
-        {:report out, :verdict (edn/read-string (slurp verdict))}
-        {:report  (str out err)
-         :verdict {:valid? :unknown, :error (str/trim err)}}))))
+        {:report report, :verdict (edn/read-string (slurp verdict))}
+        {:report (str report error), :verdict {:valid? :unknown, :error error}}))))

@@ -16,6 +16,7 @@
 (deftest a-cursor-advances-within-its-range
   (is (= "10000005" (key-space/advance lease 2)))
   (is (= "1000000f" (key-space/advance lease 1000)))
+  (is (= "10000002" (key-space/advance {:start "1000000000"} 1)) "after a longer key")
   (is (= "00000001" (key-space/advance {} 1))))
 
 (deftest an-invalid-cursor-is-behind-or-outside

@@ -44,18 +44,26 @@
                     :expected (pr-str (expected shard))
                     :found    (pr-str (found shard))})))))
 
+(defn- newest-writes
+  "A sorted map from a position to the last write in the log that was acknowledged by then."
+  [calls]
+  (let [writes (sort-by :to (filter (comp :effect :log) calls))
+        newest (reductions (partial max-key (comp :index :log)) (first writes) (rest writes))]
+    (into (sorted-map) (map vector (map :to writes) newest))))
+
 (defn- check-backup
   [writes {{:keys [node index intact?]} :out, :as call}]
-  (if intact?
-    (when-let [missing (first (filter #(and (< index (:index (:log %)))
-                                            (< (:to %) (:from call)))
-                                      writes))]
+  (let [newest (some-> (rsubseq writes < (:from call)) first val)]
+    (cond
+      (not intact?)
+      (h/violation "S8" (str "a backup from " node " has a wrong checksum") call)
+
+      (and newest (< index (:index (:log newest))))
       (h/violation "S8"
                    (str "a backup from " node " ends at entry " index ", but entry "
-                        (:index (:log missing)) " was acknowledged before it began")
-                   missing
-                   call))
-    (h/violation "S8" (str "a backup from " node " has a wrong checksum") call)))
+                        (:index (:log newest)) " was acknowledged before it began")
+                   newest
+                   call))))
 
 (defn- check-restore
   [{{:keys [differences renewed original restored]} :out, :as call}]
@@ -73,7 +81,7 @@
 (defn check
   [_ history]
   (let [calls      (h/calls history)
-        writes     (filterv (comp :effect :log) calls)
+        writes     (newest-writes calls)
         backups    (filter #(and (h/ok? %) (= :backup (:f %))) calls)
         restore    (first (filter #(= :restore (:f %)) calls))
         violations (-> (into [] (keep (partial check-backup writes)) backups)
@@ -83,4 +91,5 @@
                       (if (h/ok? restore)
                         (str "restored " (:compared (:out restore)) " shards")
                         (str "no restore: " (get-in restore [:error 1] "not reached"))))
-     :violations violations}))
+     :violations violations
+     :too-little-evidence? (nil? restore)}))

@@ -13,4 +13,5 @@
   (let [call (last (filter #(= :digest (:f %)) (h/calls history)))
         {:keys [exit summary]} (:out call)]
     {:valid?  (verdicts exit :unknown)
-     :summary (or summary (get-in call [:error 1] "not reached"))}))
+     :summary (or summary (get-in call [:error 1] "not reached"))
+     :too-little-evidence? (nil? call)}))

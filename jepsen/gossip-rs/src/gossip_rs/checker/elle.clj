@@ -13,7 +13,9 @@
    [gossip-rs.history :as h]
    [jepsen.checker :as checker]
    [jepsen.history :as history]
-   [jepsen.store :as store]))
+   [jepsen.store :as store])
+  (:import
+   (jepsen.history Op)))
 
 (defn- root
   "Children are named ROOT~N."
@@ -58,22 +60,20 @@
                                 [:r shard (filterv #(= shard (writers %)) ids)])))))))
 
 (defn- analyze
-  "Elle throws if it cannot draw a cycle, for example without Graphviz. So the
-  verdict comes from a first pass that writes no files."
+  [txns & {:as opts}]
+  (let [history (subhistory/history txns)]
+    ;; Builds the index outside of Elle's folds, as `subhistory/history` does.
+    (history/get-index history 0)
+    (list-append/check (assoc opts :consistency-models [:strict-serializable]) history)))
+
+(defn- draw!
+  "A second pass, because Elle throws if it cannot draw, for example without Graphviz."
   [txns directory]
-  (let [history (subhistory/history txns)
-        opts    {:consistency-models [:strict-serializable]}
-        ;; Builds the index outside of Elle's folds, as `subhistory/history` does.
-        _       (history/get-index history 0)
-        result  (list-append/check opts history)]
-    (when (and directory (false? (:valid? result)))
-      (try
-        ;; Graphviz can take minutes for a larger graph.
-        (list-append/check (assoc opts :directory (str directory), :max-plot-bytes 8192)
-                           history)
-        (catch Exception e
-          (warn "could not draw Elle's anomalies:" (ex-message e)))))
-    result))
+  (try
+    ;; Graphviz can take minutes for a larger graph.
+    (analyze txns :directory (str directory), :max-plot-bytes 8192)
+    (catch Exception e
+      (warn "could not draw Elle's anomalies:" (ex-message e)))))
 
 (defn- anomaly-violations
   "One violation for each type of anomaly, with the calls of its first instance."
@@ -82,7 +82,7 @@
   (when (false? valid?)
     (for [[type [anomaly]] anomalies]
       (->> (tree-seq coll? seq anomaly)
-           (keep #(when (and (map? %) (= :txn (:f %))) (txns (:process %))))
+           (keep #(when (instance? Op %) (txns (:process %))))
            distinct
            (take 8)
            (apply h/violation "L" (str "checkpoint lists show " (name type)))))))
@@ -95,14 +95,17 @@
         writers (into {} (map (juxt appended-id h/shard)) appends)
         reads   (list-reads calls)
         txns    (transactions writers appends reads)
+        foreign (vec (foreign-ids writers reads))
         result  (if (some h/ok? appends)
-                  (analyze txns directory)
-                  {:valid? :unknown, :cause "no checkpoint succeeded"})
-        foreign (vec (foreign-ids writers reads))]
+                  (analyze txns)
+                  {:valid? :unknown, :cause "no checkpoint succeeded", :too-little-evidence? true})
+        found   (into foreign (anomaly-violations txns result))]
+    (when (and directory (false? (:valid? result)))
+      (draw! txns directory))
     (cond-> (assoc result
                    :transactions (count txns)
                    :foreign foreign
-                   :violations (into foreign (anomaly-violations txns result))
+                   :violations found
                    :summary (str/join "; " (cons (str (count txns) " transactions")
                                                  (map name (:anomaly-types result)))))
       (seq foreign) (assoc :valid? false))))

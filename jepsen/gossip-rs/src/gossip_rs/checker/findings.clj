@@ -2,7 +2,8 @@
   "Collects what the report needs from the checkers' results and the history.
 
   Any Jepsen checker gets a row in the report. Its result may add a :summary, and
-  :violations as `gossip-rs.history/violation` makes them."
+  :violations as `gossip-rs.history/violation` makes them. An unknown result is
+  unexplained, unless it has :too-little-evidence? because there was nothing to check."
   (:require
    [clojure.string :as str]
    [gossip-rs.custom :as custom]))
@@ -12,26 +13,40 @@
    :elle         "Elle"
    :guarantees   "Clojure S1-S4"})
 
+(defn title
+  [k]
+  (titles k (name k)))
+
+(defn- own-fields
+  "Jepsen's stock checkers have no summary. Each gives its reason in other fields."
+  [result]
+  (binding [*print-length* 20, *print-level* 5]
+    (some-> (dissoc result :valid? :violations) not-empty pr-str)))
+
 (defn- detail
-  "What a checker checked, or why it could not decide."
-  [{:keys [error cause summary]}]
+  "What a checker checked, or why it did not pass."
+  [{:keys [valid? error cause summary], :as result}]
   (if error
-    (str "it crashed: " (first (str/split-lines (str error))))
-    (str (or cause summary))))
+    (str "it did not finish: " (first (str/split-lines (str error))))
+    (str (or cause summary (when-not (true? valid?) (own-fields result))))))
 
 (defn- row
-  [k result]
-  {:name   (titles k (name k))
-   :valid? (if (boolean? (:valid? result)) (:valid? result) :unknown)
-   :detail (if result (detail result) "it did not run")})
+  [k {:keys [valid? error violations too-little-evidence?], :as result}]
+  (cond-> {:name     (title k)
+           :valid?   (if (boolean? valid?) valid? :unknown)
+           :detail   (if result (detail result) "it did not run")
+           :violated (vec (distinct (keep :id violations)))}
+    (and too-little-evidence? (= :unknown valid?) (not error))
+    (assoc :too-little-evidence? true)))
 
-(defn- client-exceptions
+(defn- unexpected-errors
   [history]
-  (for [[type n] (frequencies (for [{:keys [exception process]} history
-                                    :when (and exception (not= :nemesis process))]
-                                (or (-> exception :via first :type)
-                                    (class exception))))]
-    (str n " operations ended in " type)))
+  (for [[cause n] (frequencies (for [{:keys [exception unexplained? error]} history
+                                     :when (or exception unexplained?)]
+                                 (if exception
+                                   (or (-> exception :via first :type) (class exception))
+                                   (str "an unexpected error: " (second error)))))]
+    (str n " operations ended in " cause)))
 
 (defn findings
   "`ks` are the keys of the checkers that get a row. Returns:
@@ -39,7 +54,7 @@
     :checkers    their rows
     :found       their violations
     :violations  failures of nodes
-    :doubts      reasons why the run cannot pass
+    :doubts      unexplained problems, which no repeat of the run clears
     :notes       remarks, such as substitutes for faults"
   [ks {:keys [nodes], :as results} history]
   (let [heal           (last (filter #(and (= :heal (:f %)) (:error %)) history))
@@ -50,7 +65,7 @@
                    (= :not-serving reason)
                    (conj {:id "S6", :message cause, :at [(:index heal)]}))
      :violations (vec (:wrong nodes))
-     :doubts     (cond-> (into (vec (:unseen nodes)) (client-exceptions history))
+     :doubts     (cond-> (into (vec (:unseen nodes)) (unexpected-errors history))
                    (:error nodes)
                    (conj (str "the nodes' logs were not checked: " (detail nodes)))
 

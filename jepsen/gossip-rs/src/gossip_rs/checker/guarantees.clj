@@ -21,11 +21,12 @@
             skew)))
 
 (defn- result
-  [checks]
-  (let [violations (filterv some? checks)]
-    {:valid?     (h/verdict violations (seq checks))
-     :checks     (count checks)
-     :violations violations}))
+  [check & arguments]
+  (h/attempt #(let [checks     (apply check arguments)
+                    violations (filterv some? checks)]
+                {:valid?     (h/verdict violations (seq checks))
+                 :checks     (count checks)
+                 :violations violations})))
 
 (defn- required
   "Before version 4 of the pass criteria, not every run split and ended shards."
@@ -40,13 +41,17 @@
   [{:keys [drift-margin-ppm rules]} history]
   (let [calls    (h/with-first-tries (h/calls history))
         beliefs? (within-drift-margin? drift-margin-ppm history)
-        results  (sorted-map :S1 (result (exclusivity/check beliefs? calls))
-                             :S2 (result (fencing/check calls))
-                             :S3 (result (terminal-states/check calls))
-                             :S4 (result (split-coverage/check calls)))
-        found    (into [] (mapcat :violations) (vals results))]
+        results  (sorted-map :S1 (result exclusivity/check beliefs? calls)
+                             :S2 (result fencing/check calls)
+                             :S3 (result terminal-states/check calls)
+                             :S4 (result split-coverage/check calls))
+        found    (into [] (mapcat :violations) (vals results))
+        error    (some :error (vals results))
+        idle?    (not-every? #(pos? (:checks (results %) 0)) (required rules))]
     (assoc results
-           :valid? (h/verdict found (every? (comp pos? :checks results) (required rules)))
+           :valid? (h/verdict found (not (or error idle?)))
+           :error error
+           :too-little-evidence? idle?
            :summary (str/join ", " (for [[id {:keys [checks]}] results]
                                      (str (name id) " " checks " checks")))
            :violations found)))

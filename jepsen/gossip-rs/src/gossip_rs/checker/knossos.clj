@@ -3,7 +3,7 @@
   (:require
    [clojure.java.io :as io]
    [clojure.string :as str]
-   [clojure.tools.logging :refer [warn]]
+   [clojure.tools.logging :refer [info warn]]
    [gossip-rs.checker.model :as shard]
    [gossip-rs.checker.shard-history :as shard-history]
    [gossip-rs.checker.subhistory :as subhistory]
@@ -11,8 +11,10 @@
    [jepsen.checker :as checker]
    [jepsen.store :as store]
    [knossos.linear.report :as report]
+   [knossos.memory :as memory]
    [knossos.model :as model]
    [knossos.model.memo :as memo]
+   [knossos.search :as search]
    [knossos.wgl :as wgl])
   (:import
    (knossos.model Model)))
@@ -49,15 +51,24 @@
        (some #(when (= (:process op) (:process (:op %)))
                 (:msg (:model %))))))
 
+(defn- analyze
+  "`wgl/analysis` would leave a thread behind for each shard, and would not stop a
+  search that has timed out."
+  [model history timeout-ms]
+  ;; Knossos tries to enumerate a model's states, but fences are unbounded.
+  (with-redefs [memo/memo (fn [model history] {:model model, :history history})]
+    (let [running  (wgl/start-analysis model history)
+          unwatch! (memory/on-low-mem! #(search/abort! running :out-of-memory))]
+      (try
+        (search/results running timeout-ms {:valid? :unknown})
+        (finally
+          (search/abort! running :timeout)
+          (unwatch!))))))
+
 (defn- check-shard
   [shard ops root? timeout-ms directory]
   (let [history  (subhistory/history ops)
-        ;; Knossos tries to enumerate a model's states, but fences are unbounded.
-        analysis (with-redefs [memo/memo (fn [model history]
-                                           {:model model, :history history})]
-                   (wgl/analysis (->Shard (shard/init root?))
-                                 history
-                                 {:time-limit timeout-ms}))]
+        analysis (analyze (->Shard (shard/init root?)) history timeout-ms)]
     (if (false? (:valid? analysis))
       (let [{:keys [f call]} (ops (:process (:op analysis)))]
         (assoc (h/violation "L"
@@ -73,7 +84,7 @@
   [{:keys [checked longest anomalies unknown]}]
   (str checked " shards, at most " longest " operations each"
        (when (seq unknown)
-         (str "; timed out on " (str/join ", " unknown)))
+         (str "; timed out on " (count unknown) ": " (str/join ", " (take 10 unknown))))
        (some->> (vals anomalies) (some :picture) (str "; see "))))
 
 (defn- roots
@@ -86,21 +97,21 @@
 (defn- check-shards
   "Returns {shard result}. Drawing is slow, so only three anomalies are drawn."
   [shards roots timeout-ms directory]
-  (let [deadline (+ (System/currentTimeMillis) (* 6 timeout-ms))]
+  (let [pictures (volatile! 0)]
     (reduce (fn [results [shard ops]]
-              (let [ms    (min timeout-ms (- deadline (System/currentTimeMillis)))
-                    draw? (< (count (keep :picture (vals results))) 3)]
-                (assoc results shard
-                       (if (pos? ms)
-                         (check-shard shard ops (contains? roots shard) ms
-                                      (when draw? directory))
-                         {:valid? :unknown}))))
+              (let [result (h/attempt #(check-shard shard ops (contains? roots shard) timeout-ms
+                                                    (when (< @pictures 3) directory)))
+                    done   (inc (count results))]
+                (when (false? (:valid? result))
+                  (vswap! pictures inc))
+                (when (zero? (mod done 5000))
+                  (info "Knossos has checked" done "of" (count shards) "shards"))
+                (assoc results shard result)))
             (sorted-map)
             shards)))
 
 (defn check
-  "Gives each shard `timeout-ms`, and all of them six times as much. It draws
-  anomalies into `directory`, unless that is nil."
+  "Gives each shard `timeout-ms`. It draws anomalies into `directory`, unless that is nil."
   [history timeout-ms directory]
   (let [calls     (h/calls history)
         shards    (shard-history/by-shard calls)
@@ -115,7 +126,10 @@
                    :anomalies  anomalies
                    :unknown    unknown
                    :violations (vec (vals anomalies))}]
-    (assoc result :summary (summary result))))
+    (assoc result
+           :summary (summary result)
+           :error (some :error (vals results))
+           :too-little-evidence? (empty? results))))
 
 (defn checker
   []

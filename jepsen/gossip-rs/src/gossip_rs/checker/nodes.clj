@@ -53,11 +53,14 @@
   (let [deaths-file (io/file folder "deaths.edn")
         monitored?  (exists? deaths-file)
         has-log?    #(exists? (log-file folder % "gossip-worker"))
-        wrong       (concat (when monitored?
-                              (deaths deaths-file))
-                            (mapcat (partial log-failures folder) nodes))
+        results     (cons (h/attempt #(hash-map :violations (when monitored? (deaths deaths-file))))
+                          (for [node nodes]
+                            (h/attempt #(hash-map :violations (log-failures folder node)))))
+        wrong       (mapcat :violations results)
         unseen      (concat (when-not monitored?
                               ["node exits were not monitored"])
+                            (for [error (keep :error results)]
+                              (str "a log was not checked: " error))
                             (for [node (remove has-log? nodes)]
                               (str "there is no log of " node)))]
     {:valid? (h/verdict wrong (empty? unseen))

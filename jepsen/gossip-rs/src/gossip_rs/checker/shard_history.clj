@@ -99,13 +99,13 @@
 
 (defn- lost-grants
   "A request without a response, or its duplicate, may have been granted. Each
-  missing fence may then belong to such a grant, and so may the shard's first."
+  missing fence may then belong to such a grant, and so may the shard's first.
+  `unanswered` has those requests by shard, and the claims under nil."
   [unanswered shard ops]
-  (let [candidate? #(contains? #{nil shard} (:shard (:in %)))]
-    (when-let [call (first (filter candidate? unanswered))]
-      (for [fence (cons nil (missing-fences ops))]
-        (-> (operation call shard :lost-grant {:fence fence})
-            (assoc :type :info, :to Long/MAX_VALUE))))))
+  (when-let [call (first (sort-by :from (keep (comp first unanswered) [nil shard])))]
+    (for [fence (cons nil (missing-fences ops))]
+      (-> (operation call shard :lost-grant {:fence fence})
+          (assoc :type :info, :to Long/MAX_VALUE)))))
 
 (defn by-shard
   "Returns {shard operations}, each in the order of invocation."
@@ -115,9 +115,10 @@
         run-ends   (->> effects
                         (filter (comp #{:cancel-run :fail-run} :f))
                         (group-by (comp :run :in)))
-        unanswered (filter #(and (h/grants (:f %))
-                                 (or (= :info (:type %)) (:duplicated? %)))
-                           calls)]
+        unanswered (->> calls
+                        (filter #(and (h/grants (:f %))
+                                      (or (= :info (:type %)) (:duplicated? %))))
+                        (group-by (comp :shard :in)))]
     (into (sorted-map)
           (for [[shard ops] (group-by :shard (concat (mutations effects)
                                                      (refusals calls)

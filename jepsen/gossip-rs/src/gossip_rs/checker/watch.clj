@@ -46,4 +46,5 @@
     {:valid?     (h/verdict violations (seq watches))
      :summary    (str (count watches) " watches with "
                       (count (mapcat (comp :events :out) watches)) " events")
-     :violations violations}))
+     :violations violations
+     :too-little-evidence? (not-any? #(= :watch (:f %)) calls)}))

@@ -21,7 +21,8 @@
         describe #(str/join " " (map name %))]
     (if-let [missing (seq (remove counts outcomes))]
       {:valid?  :unknown
-       :summary (str "never occurred: " (str/join ", " (map describe missing)))}
+       :summary (str "never occurred: " (str/join ", " (map describe missing)))
+       :too-little-evidence? true}
       {:valid?  true
        :summary (str/join ", " (map #(str (counts %) " " (describe %)) outcomes))})))
 

@@ -62,7 +62,8 @@
                    (some (comp :exists? :value) writes) true
                    :else                                :unknown)
      :summary    (str (count writes) " writes")
-     :violations violations}))
+     :violations violations
+     :too-little-evidence? (not-any? #(= :forward (:f %)) history)}))
 
 (defn- handle
   [test op]

@@ -48,7 +48,9 @@
 (defn- check
   [_ history]
   (let [call (last (filter #(= :quiet (:f %)) (h/calls history)))]
-    (merge {:valid? :unknown, :summary (get-in call [:error 1] "not reached")}
+    (merge {:valid?  :unknown
+            :summary (get-in call [:error 1] "not reached")
+            :too-little-evidence? (nil? call)}
            (select-keys (:out call) [:valid? :summary]))))
 
 (defn- generator

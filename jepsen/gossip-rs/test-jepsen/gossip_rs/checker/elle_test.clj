@@ -26,6 +26,10 @@
     (is (false? valid?))
     (is (re-find #"no worker wrote to it: 9" (:message (first violations))))))
 
+(deftest a-duplicated-id-is-a-violation
+  (is (some #{{:id "L", :message "checkpoint lists show duplicate-elements", :at [5]}}
+            (:violations (elle/check (history [1 2 2]) nil)))))
+
 (deftest the-verdict-does-not-depend-on-graphviz
   (fixtures/with-folder
     (fn [folder]

@@ -3,7 +3,10 @@
    [clojure.java.io :as io]
    [clojure.test :refer [deftest is testing]]
    [gossip-rs.checker.knossos :as knossos]
-   [gossip-rs.fixtures :as fixtures]))
+   [gossip-rs.fixtures :as fixtures]
+   [knossos.wgl :as wgl])
+  (:import
+   (java.util.concurrent CountDownLatch TimeUnit)))
 
 (defn- valid?
   [& calls]
@@ -86,6 +89,18 @@
         (is (= [3] (:at violation)))
         (is (re-find #"<svg" (slurp (io/file folder (:picture violation)))))))))
 
-(deftest a-timeout-or-an-empty-history-is-unknown
-  (is (= :unknown (:valid? (knossos/check (fixtures/sequential-history held) 0 nil))))
-  (is (= :unknown (valid?))))
+(deftest an-empty-history-is-too-little-evidence
+  (is (= [:unknown true] ((juxt :valid? :too-little-evidence?) (knossos/check [] 5000 nil)))))
+
+(deftest each-shard-has-its-own-time-limit
+  (let [stopped (CountDownLatch. 8)
+        shards  (for [shard (map str (range 8))]
+                  {:f :read-shard, :in {:shard shard}, :out {:status :active}})]
+    (with-redefs [wgl/check (fn [_ _ state]
+                              (while (:running? @state)
+                                (Thread/sleep 5))
+                              (.countDown stopped))]
+      (is (= [:unknown false]
+             ((juxt :valid? :too-little-evidence?)
+              (knossos/check (apply fixtures/sequential-history shards) 20 nil))))
+      (is (.await stopped 30 TimeUnit/SECONDS) "every search was started and stopped"))))

@@ -23,13 +23,13 @@
   (is (= ["no log of n1" "1 operations ended in java.lang.Exception"]
          (:doubts (findings {:nodes {:unseen ["no log of n1"]}}
                             {:process 3, :exception {:via [{:type 'java.lang.Exception}]}}))))
-  (is (= ["the nodes' logs were not checked: it crashed: stack"]
+  (is (= ["the nodes' logs were not checked: it did not finish: stack"]
          (:doubts (findings {:nodes {:valid? :unknown, :error "stack"}})))))
 
 (deftest each-checker-has-its-own-row
   (let [rows #(map (juxt :name :valid? :detail) (:checkers (findings %)))]
     (is (= [["Knossos" :unknown "timed out"]
-            ["Elle" :unknown "it crashed: stack"]
+            ["Elle" :unknown "it did not finish: stack"]
             ["own" false "3 checks"]]
            (rows {:linearizable {:valid? :unknown, :cause "timed out"}
                   :elle         {:valid? :unknown, :error "stack\n  at a frame"}
@@ -59,3 +59,12 @@
     (is (= [(assoc kill :value ["n3"]) kill]
            (findings/executed-schedule [kill kill]
                                        [{:step 0} {:step 0, :resolved ["n3"]}])))))
+
+(deftest a-row-says-why-it-did-not-pass
+  (let [row  #(peek (:checkers (findings {:own %})))
+        idle {:valid? :unknown, :too-little-evidence? true}]
+    (is (= "{:lost #{7}}" (:detail (row {:valid? false, :lost #{7}}))))
+    (is (= ["S2"] (:violated (row {:valid? false, :violations [{:id "S2"} {:id "S2"}]}))))
+    (is (= [true nil nil nil]
+           (map (comp :too-little-evidence? row)
+                [idle (assoc idle :error "bug") (assoc idle :valid? false) {:valid? :unknown}])))))
