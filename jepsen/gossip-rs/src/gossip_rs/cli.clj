@@ -1,6 +1,7 @@
 (ns gossip-rs.cli
   "Executes a command whose options `gossip-rs.options` has validated."
   (:require
+   [clojure.java.io :as io]
    [clojure.tools.logging :refer [fatal info]]
    [gossip-rs.certs :as certs]
    [gossip-rs.checker.nodes :as nodes]
@@ -25,31 +26,37 @@
                 (constantly (containers/store-folder (System/getenv "GOSSIP_CLUSTER"))))
 
 (defn- print-report
-  "Returns the verdict."
-  [{:keys [valid? report]}]
+  "Returns the verdict. A run that crashed has none, unless it shows a violation."
+  [{:keys [crash], :as test} {:keys [valid? report]}]
   (println)
-  (println report)
-  valid?)
+  (if (and crash (not (false? valid?)))
+    (do (println (str "The run crashed: " crash " (see " (store/path test) ")"))
+        :crashed)
+    (do (println report)
+        valid?)))
+
+(defn- check-without-history!
+  [test]
+  (let [wrong (:wrong (nodes/check (store/path test) (:nodes test)))
+        {:keys [verdict report]} (report/write! test {:violations wrong})]
+    {:valid? (if (seq wrong) false (:valid? verdict)), :report report}))
+
+(defn- check-stored!
+  "Checks whatever a run has recorded. Returns the verdict."
+  [test]
+  (print-report test (if (seq (:history test))
+                       (stored/check! test)
+                       (check-without-history! test))))
 
 (defn- report-crash
-  "Reports a run that ended in an exception. The verdict is false if its nodes or
-  its history show that the service failed, and otherwise :crashed."
   [test exception]
-  (let [cause   (remote/error-message exception)
-        ;; Once the load has begun, a lost history could have shown anything.
-        intact? (or (not (.isFile (store/path test "starvation.json")))
-                    (.isFile (store/path test "history.edn")))
-        wrong   (:wrong (nodes/check (store/path test) (:nodes test)))
-        {:keys [verdict report]}
-        (report/write! test
-                       {:crash      cause
-                        :retryable? (and intact? (remote/connection-error? exception))
-                        :violations wrong})]
-    (print-report
-      (if (false? (:valid? verdict))
-        {:valid? false, :report report}
-        {:valid? :crashed
-         :report (str "The run crashed: " cause " (see " (store/path test) ")")}))))
+  (let [recorded (stored/read-test (str (store/path test)))]
+    (check-stored! (assoc (or recorded test)
+                          :checker (:checker test)
+                          :crash (remote/error-message exception)
+                          ;; A history that cannot be read could have shown anything.
+                          :retryable? (and (some? recorded)
+                                           (remote/connection-error? exception))))))
 
 (defn- prepare!
   "Prints what a run will do, creates its folder, and returns its test map."
@@ -78,8 +85,8 @@
       (let [results (:results (run-quietly! test))]
         (when-not (false? (:valid? results))
           (db/discard-data! test))
-        (print-report results))
-      (catch Exception e
+        (print-report test results))
+      (catch Throwable e
         (if (error/usage-error? e)
           (throw e)
           (report-crash test e))))))
@@ -109,22 +116,22 @@
 
 (defn- load-stored
   [which]
-  (let [stored (try
-                 (store/test which)
-                 (catch Exception _ nil))]
-    (if (:workload stored)
-      (stored/for-analysis stored)
-      (error/usage-error! "--test " which ": no such run is stored here. Give its"
-                           " folder under store, or a number: -1 is the last run"))))
+  (or (some-> (stored/read-test which) stored/for-analysis)
+      (error/usage-error! "--test " which ": no such run. Give a folder with a writable"
+                          " test.jepsen, or a number: -1 is the last run")))
 
 (defn- analyze!
   [which]
-  (let [test (load-stored which)]
-    (verdict/exit-code
-      (if (.isFile (store/path test "history.edn"))
-        (store/with-handle [test test]
-          (print-report (:results (jepsen/analyze! test))))
-        (report-crash test (ex-info "it stored no history" {}))))))
+  (let [test   (load-stored which)
+        folder (if (string? which) which (store/path test))]
+    ;; Jepsen derives a run's folder from its name and time, but it may have been moved.
+    (with-redefs [store/path (fn [_ & names]
+                               (apply io/file folder (map str (remove nil? (flatten names)))))
+                  store/update-symlinks! (constantly nil)]
+      (verdict/exit-code
+        (check-stored! (cond-> test
+                         (not (.isFile (store/path test "history.edn")))
+                         (assoc :crash "it did not finish")))))))
 
 (defn- shrink-options
   "Without a seed, the run is a stored one, and the command line changes its options."

@@ -137,4 +137,4 @@
     (try
       (assoc op :type :ok, :value (merge (:value op) (f test (:value op))))
       (catch clojure.lang.ExceptionInfo e
-        (assoc op :type :fail, :error [:not-done (remote/error-message e)])))))
+        (remote/with-error (assoc op :type :fail) :not-done e)))))

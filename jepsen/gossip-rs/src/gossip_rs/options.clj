@@ -176,7 +176,7 @@
 
     "analyze"
     [["-t" "--test WHICH"
-      "A folder under store, or a number: 0 is the first run, -1 the last"
+      "A run's folder, or a number: 0 is the first run, -1 the last"
       :default -1
       :parse-fn #(or (parse-long %) %)]]
 

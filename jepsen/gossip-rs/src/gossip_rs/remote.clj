@@ -23,16 +23,12 @@
   (let [line (str/replace (str text) #"\s+" " ")]
     (subs line 0 (min 200 (count line)))))
 
-(defn- timeout-error
-  [host message]
-  (error/brief message {:type ::timeout, :node host}))
-
 (defn- with-timeout
   [host ms description f]
   (let [result (util/timeout ms ::timed-out (f))]
     (if (= ::timed-out result)
-      (throw (timeout-error host (str host " did not respond within " ms " ms: "
-                                      (abbreviate description))))
+      (throw (error/brief (str host " did not respond within " ms " ms: " (abbreviate description))
+                          {:type ::timeout, :node host}))
       result)))
 
 (defn- connect
@@ -52,13 +48,13 @@
             (recur (inc attempt)))
 
         :else
-        (throw (timeout-error
-                 host
+        (throw (error/brief
                  (str "no SSH connection to " username "@" host
                       " in " attempt " attempts: "
                       (if (= ::timeout (:type (ex-data result)))
                         "timed out"
-                        (abbreviate (ex-message (util/ex-root-cause result)))))))))))
+                        (abbreviate (ex-message (util/ex-root-cause result)))))
+                 {:type ::no-connection, :node host}))))))
 
 (defrecord TimeoutRemote [remote timeouts addresses host]
   core/Remote
@@ -108,8 +104,19 @@
       (or (ex-message e) (str e)))))
 
 (defn connection-error?
-  "Whether an exception is a failure of SSH, which says nothing about the service."
+  "Whether an exception is a failure of SSH, which says nothing about the service.
+  A command that times out is none, because the service may have made it hang."
   [e]
   (->> (error/causes e)
-       (some (comp #{::timeout :jepsen.control/ssh-failed} :type ex-data))
+       (some (comp #{::no-connection :jepsen.control/ssh-failed} :type ex-data))
        boolean))
+
+(defn with-error
+  "Adds an exception to an operation. Faults explain most failures, but not a command
+  that hangs, or an exception that is no ex-info. With those, the run cannot pass."
+  [op reason e]
+  (let [{:keys [type exit], :as data} (ex-data e)
+        exit-code-of-timeout          124]
+    (cond-> (assoc op :error [reason (error-message e)])
+      (or (nil? data) (= ::timeout type) (= exit-code-of-timeout exit))
+      (assoc :unexplained? true))))

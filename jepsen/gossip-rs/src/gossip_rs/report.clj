@@ -21,6 +21,8 @@
    :rules         (:rules test)
    :replayed?     (some? (:schedule-file test))
    :must-overlap? (:must-overlap? test)
+   :crash         (:crash test)
+   :retryable?    (:retryable? test)
    :folder        (str (store/path test))
    :result-file   (some-> (:result-file test) io/file .getAbsolutePath)})
 

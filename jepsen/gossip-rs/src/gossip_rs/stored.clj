@@ -1,10 +1,14 @@
 (ns gossip-rs.stored
-  "Prepares a stored run to be checked again, by the rules of its own release."
+  "Checks a stored run again, by the rules of its own release."
   (:require
+   [clojure.tools.logging :refer [warn]]
    [gossip-rs.checker :as checker]
    [gossip-rs.nemesis :as nemesis]
+   [gossip-rs.side-load :as side-load]
    [gossip-rs.verify :as verify]
-   [gossip-rs.workload :as workload]))
+   [gossip-rs.workload :as workload]
+   [jepsen.checker :refer [check]]
+   [jepsen.store :as store]))
 
 (def ^:private first-rules-with-workload-checkers 3)
 
@@ -20,11 +24,43 @@
                         :when (not (true? (:valid? (get results check))))]
                     (str "the run's original " (name check) " check did not pass"))))))
 
+(defn read-test
+  "The run in this folder or with this number, or nil."
+  [which]
+  (try
+    (let [test (store/test which)]
+      (when (:workload test)
+        test))
+    (catch Exception _
+      nil)))
+
+(defn- workload-checkers
+  "Omits those of the side load that the run's release did not have."
+  [test results]
+  (let [workload (workload/build test)]
+    (merge (cond-> (:checkers (side-load/add-to workload test))
+             (:nodes results) (select-keys (keys results)))
+           (:checkers workload))))
+
 (defn for-analysis
   [stored]
   (let [test     (cond-> (dissoc stored :results :result-file)
                    (not (:drift-margin-ppm stored))
                    (from-first-release (:results stored)))
         checkers (when (<= first-rules-with-workload-checkers (:rules test 1))
-                   (:checkers (workload/build test)))]
+                   (workload-checkers test (:results stored)))]
     (assoc test :checker (checker/checker checkers (:perf (nemesis/package test))))))
+
+(defn check!
+  "Runs the checkers, and stores and returns their results. A run that ended early
+  has its operations only in test.jepsen."
+  [test]
+  (when-not (.isFile (store/path test "history.edn"))
+    (store/write-history! test))
+  (let [results (check (:checker test) test (:history test) {})]
+    (try
+      (store/with-handle [test test]
+        (store/save-2! (assoc test :results results)))
+      (catch Exception e
+        (warn "the checkers' results were not stored:" (ex-message e))))
+    results))

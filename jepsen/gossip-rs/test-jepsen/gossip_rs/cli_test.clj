@@ -15,7 +15,9 @@
    [gossip-rs.verify :as verify]
    [gossip-rs.workload :as workload]
    [jepsen.core :as jepsen]
-   [jepsen.store :as store]))
+   [jepsen.history :as history]
+   [jepsen.store :as store]
+   [jepsen.store.format :as store.format]))
 
 (defn- prepare
   "The options of a command line, or its usage error. n1 to n5 exist."
@@ -187,3 +189,26 @@
   (let [{:keys [code output seeds]} (execute "test --seed 7 --repeat 3" [false true false])]
     (is (= [1 [7 7 7]] [code seeds]))
     (is (str/includes? output "2 of 3 runs failed"))))
+
+(defn- crash-after
+  "Stands in for a run that records this history, and then loses its SSH connection."
+  [history test]
+  (store/with-handle [test test]
+    (store/with-history! [test (store/save-0! test)]
+      (doseq [[index op] (map-indexed vector history)]
+        (store.format/append-to-big-vector-block! (:history-writer (:store test))
+                                                  (history/op (assoc op :index index))))
+      (throw (ex-info "planted" {:type :jepsen.control/ssh-failed})))))
+
+(deftest a-crash-hides-no-violation-and-its-folder-can-be-analyzed-anywhere
+  (doseq [[history code] {(fixtures/sequential-history {:f :digest, :out {:exit 7}}) 1
+                          (fixtures/sequential-history {:f :digest, :out {:exit 0}}) 255
+                          (fixtures/bad-history "S2-stale-fence-accepted")           1}]
+    (fixtures/with-folder
+      #(with-redefs [store/base-dir (str (io/file % "store"))
+                     jepsen/run!    (partial crash-after history)]
+         (let [moved (io/file % "moved")]
+           (with-out-str
+             (is (= code (cli/execute! "test" (prepare "test --nemesis none"))))
+             (is (.renameTo (.getCanonicalFile (io/file % "store/current")) moved))
+             (is (= code (cli/execute! "analyze" {:test (str moved)})))))))))

@@ -27,6 +27,13 @@
                           (call (hanging-session calls))))
     (is (= [:connect kind :connect] @calls) "it reconnects, but does not retry")))
 
+(deftest a-hung-command-or-a-bug-is-unexplained
+  (let [hang (is (thrown? Exception (core/execute! (hanging-session (atom [])) {} {:cmd "c"})))]
+    (is (not (remote/connection-error? hang)))
+    (is (= [true true nil]
+           (for [e [hang (NullPointerException.) (ex-info "there is no leader" {})]]
+             (:unexplained? (remote/with-error {} :failed e)))))))
+
 (defn- connect
   "Returns the number of attempts, or the exception."
   [slow-attempts]

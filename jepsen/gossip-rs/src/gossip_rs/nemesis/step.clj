@@ -25,12 +25,10 @@
       (cond-> op
         (map? result) (merge result)))
     (catch Exception e
-      (let [reason (if (grpc/error? e) :refused (:reason (ex-data e) :failed))
-            detail (remote/error-message e)]
-        (if (ex-data e)
-          (warn (:f op) "was not done:" detail)
-          (warn e (:f op) "was not done"))
-        (assoc op :error [reason detail])))))
+      (if (ex-data e)
+        (warn (:f op) "was not done:" (remote/error-message e))
+        (warn e (:f op) "was not done"))
+      (remote/with-error op (if (grpc/error? e) :refused (:reason (ex-data e) :failed)) e))))
 
 (defn on-nodes!
   "Runs `(f test node)` on these nodes in parallel, for its side effects."

@@ -18,6 +18,8 @@
     (is (= ["n1 died"] (:violations (findings {:nodes {:wrong ["n1 died"]}}))))))
 
 (deftest harness-problems-are-doubts
+  (is (= ["1 operations ended in an unexpected error: hung"]
+         (:doubts (findings {} {:process :nemesis, :unexplained? true, :error [:failed "hung"]}))))
   (is (= ["healing: n1 is unreachable"]
          (:doubts (findings {} {:f :heal, :error [:heal-failed "n1 is unreachable"]}))))
   (is (= ["no log of n1" "1 operations ended in java.lang.Exception"]
