@@ -26,7 +26,7 @@
   (->> nodes
        (mapv #(future
                 (try
-                  (connection/call conn % "ClusterService/Status" {} 1000)
+                  (connection/call conn % "ClusterService/Status" {} (:timeout-ms conn 1000))
                   (catch clojure.lang.ExceptionInfo e
                     (when-not (grpc/error? e)
                       (throw e))))))
@@ -40,6 +40,25 @@
   [test node]
   (with-open [conn (connection/open test)]
     (empty? (not-serving conn [node]))))
+
+(defn interrupted-during
+  "Calls `f`. Returns those of the nodes that meanwhile did not serve, or took more
+  than `timeout-ms` to say that they do."
+  [test nodes timeout-ms f]
+  (with-open [conn (connection/open test)]
+    ;; Connects first, so that only responses are timed.
+    (dorun (statuses conn nodes))
+    (let [done (promise)
+          seen (future (loop [seen #{}]
+                         (if (deref done 20 false)
+                           seen
+                           (recur (into seen (not-serving (assoc conn :timeout-ms timeout-ms)
+                                                          nodes))))))]
+      (try
+        (f)
+        (finally
+          (deliver done true)))
+      @seen)))
 
 (defn await-serving!
   [test nodes seconds]

@@ -4,9 +4,9 @@
   run's settings and returns:
 
     :invoke   (fn [test step]) performs a step, which has :nodes and a :round. It
-              must undo its fault before it returns, and throw if it had no effect
+              must undo its fault before it returns, or throw an ex-info
     :effects  what the checkers must excuse on those nodes during the step: a set
-              of :restarts-node and :interrupts-node, which may be empty
+              of :restarts-node and :interrupts-node, which may be empty. Each must be observed
     :nodes    optional: (fn [round]) returns a step's nodes. [:leader \"n1\"] stands
               for the leader. By default, the steps visit the nodes in turn
 

@@ -100,6 +100,11 @@
   []
   (= "yes" (node/sh define-alive "alive && echo yes || true")))
 
+(defn pid
+  "The server's process id, or nil."
+  []
+  (parse-long (node/sh define-alive "alive && echo $pid || true")))
+
 (defn stopped?
   "Whether the server is stopped by a signal."
   []

@@ -4,6 +4,7 @@
    [clojure.string :as str]
    [clojure.test :refer [deftest is testing]]
    [gossip-rs.cluster :as cluster]
+   [gossip-rs.custom :as custom]
    [gossip-rs.db :as gdb]
    [gossip-rs.disk :as disk]
    [gossip-rs.fixtures :as fixtures]
@@ -177,3 +178,12 @@
         (testing part
           (is (some #(str/includes? (str/replace % #"\\+" "\\\\") part) @commands))))
       (is (str/includes? (peek @commands) "rm -rf /opt/gossip")))))
+
+(deftest a-declared-restart-counts-only-with-a-new-process
+  (doseq [[after reason] {"8" nil, "7" :no-effect, "" :no-effect}
+          :let [pid  (atom "7")
+                step {:name "own", :nodes ["n2"], :effects [:restarts-node]}]]
+    (with-redefs [custom/package (constantly {:invoke (fn [_ _] (reset! pid after))})]
+      (with-nodes {} (fn [_] @pid)
+        (fn [test _]
+          (is (= reason (first (:error (invoke test :custom step))))))))))

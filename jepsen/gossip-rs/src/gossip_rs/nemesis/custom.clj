@@ -1,8 +1,34 @@
 (ns gossip-rs.nemesis.custom
   "Executes the steps of the nemeses that `gossip-rs.custom` describes."
   (:require
+   [clojure.string :as str]
+   [gossip-rs.cluster :as cluster]
    [gossip-rs.custom :as custom]
+   [gossip-rs.db :as db]
+   [gossip-rs.nemesis.step :as step]
+   [jepsen.control :as c]
    [jepsen.nemesis :as nemesis]))
+
+(def ^:private interruption-ms 250)
+
+(defn- restarted-during
+  "Calls `f`. Returns those of the nodes that then run a new process."
+  [test nodes f]
+  (let [pids   #(c/with-nodes test nodes (db/pid))
+        before (pids)]
+    (f)
+    (set (for [[node pid] (pids)
+               :when      (and pid (not= pid (before node)))]
+           node))))
+
+(defn- require-effect!
+  "Calls `f`, which must have this effect on each of the nodes."
+  [test nodes f effect]
+  (let [affected (case effect
+                   :restarts-node   (restarted-during test nodes f)
+                   :interrupts-node (cluster/interrupted-during test nodes interruption-ms f))]
+    (when-let [others (seq (remove affected nodes))]
+      (step/no-effect! (str effect " was not observed on " (str/join ", " others))))))
 
 (defrecord CustomNemesis [packages]
   nemesis/Reflection
@@ -14,8 +40,11 @@
     this)
 
   (invoke! [_ test {:keys [value], :as op}]
-    (let [invoke (:invoke (packages (:name value)))]
-      (invoke test value)
+    (let [invoke  #((:invoke (packages (:name value))) test value)
+          checked (reduce (fn [f effect] #(require-effect! test (:nodes value) f effect))
+                          invoke
+                          (:effects value))]
+      (checked)
       op))
 
   (teardown! [_ _]))
