@@ -2,7 +2,7 @@
 
 job = gossip_rs.Job.create("embed", items=paths)
 
-@job.worker(batch=64, processes=4, setup=load_model, start="spawn")
+@job.worker(batch=64, processes=4, setup=load_model, start="spawn", reseed=False, version="1")
 def embed(model, batch): ...
 
 embed.run()

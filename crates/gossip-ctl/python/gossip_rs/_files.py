@@ -17,6 +17,8 @@ import weakref
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
+from . import _logs, _reports
+
 _FILE_TYPES = frozenset([io.FileIO, io.BufferedWriter, io.BufferedRandom, io.TextIOWrapper, io.BufferedIOBase])
 _GENERATIONS = 3
 _NO_DESCRIPTOR = -1
@@ -137,15 +139,20 @@ class Writers:
         """The descriptors of the files that are unreadable until they are closed."""
         return {number for file, number in self.files.items() if is_compressed(file) or file in self._archives}
 
-    def at_risk(self) -> dict[str, bool]:
-        """The paths of its own files that a crash would harm: True if unfinished, and False if overwritten."""
+    def at_risk(self) -> dict[str, bytes]:
+        """The paths of its own files that a crash would harm, each with the kind of its report."""
         if not self.files:
             return {}
         own = set(self.files.values()) - self._ignored
+        logs = {number for file, number in self.files.items() if number in own and _logs.is_log(file)}
         unfinished = self.unfinished()
-        return {
-            path_of(number): number in unfinished for number in own if number in unfinished or _has_overwritten(number)
-        }
+        risks = {}
+        for number in own:
+            if number in unfinished:
+                risks[path_of(number)] = _reports.UNFINISHED
+            elif _has_overwritten(number):
+                risks[path_of(number)] = _reports.OVERWRITTEN_LOG if number in logs else _reports.OVERWRITTEN
+        return risks
 
     def flush(self) -> None:
         for file in (*self.files, sys.stdout, sys.stderr):

@@ -4,24 +4,69 @@ from __future__ import annotations
 
 import functools
 import re
+import sys
 import zlib
 from types import CodeType, FunctionType, MethodType
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._objects import bound_to, is_a, used_by
 from ._plain import are_scalars
 
-
-def label(function: Any, setup: Any) -> str:
-    """The function's name, and a checksum of its code and that of `setup`."""
-    name = re.sub(r"\W", "", getattr(function, "__name__", type(function).__name__))
-    text = "\0".join(_describe(part) for root in (function, setup) for part in parts(root))
-    return f"{name[:40]}-{zlib.crc32(text.encode(errors='backslashreplace')):08x}"
+_LABEL = re.compile(r"(\w*)-([0-9a-f]{8})(?:/([\w.]+)/([\w.]*))?")
+_DECLARED = "version"
 
 
-def differs(own_label: str, command: str | None) -> bool:
-    """Compares a label with a job's last command. Version 0.3 stored no label, so its function is unknown."""
-    return command is not None and command != own_label and " -I -S " not in command
+class Label(NamedTuple):
+    """What a job stores as its command. Version 0.4 stored only the first two fields."""
+
+    name: str
+    checksum: str
+    """Of the code and its bound values, or of the declared version."""
+    scheme: str
+    """The version of Python, or `_DECLARED`. `code` is comparable only within one scheme."""
+    code: str
+    """A checksum of the code alone, or the start of the declared version."""
+
+    def __str__(self) -> str:
+        return f"{self.name}-{self.checksum}/{self.scheme}/{self.code}"
+
+    def matches(self, command: str) -> bool:
+        return command.partition("/")[0] == f"{self.name}-{self.checksum}"
+
+    def other_cause(self, command: str) -> str | None:
+        """Why the same function may have stored a command that does not match. None if it is a different function."""
+        match = _LABEL.fullmatch(command)
+        stored = Label(*match.groups("")) if match else None
+        if stored is None or stored.name != self.name:
+            return None
+        if _DECLARED in (self.scheme, stored.scheme):
+            return None if self.scheme == stored.scheme else "only one of them has version="
+        if not stored.scheme:
+            has_bound_values = self.checksum != self.code
+            return "its code or its bound values differ" if has_bound_values else None
+        if stored.code == self.code:
+            return "its bound values differ"
+        return "the version of Python differs" if stored.scheme != self.scheme else None
+
+
+def label(function: Any, setup: Any, version: str | None) -> Label:
+    name = re.sub(r"\W", "", getattr(function, "__name__", type(function).__name__))[:40]
+    if version is not None:
+        return Label(name, _checksum([version]), _DECLARED, re.sub(r"[^A-Za-z0-9.]", "_", version)[:40])
+    found = [*parts(function), *parts(setup)]
+    checksum = _checksum([_describe(part, with_values=True) for part in found])
+    code = _checksum([_describe(part, with_values=False) for part in found])
+    return Label(name, checksum, f"python{sys.version_info.major}.{sys.version_info.minor}", code)
+
+
+def is_unknown(command: str) -> bool:
+    """Version 0.3 stored the command of its proxy instead of a label."""
+    return not command or " -I -S " in command
+
+
+def _checksum(texts: list[str]) -> str:
+    data = "\0".join(texts).encode(errors="backslashreplace")
+    return f"{zlib.crc32(data):08x}"
 
 
 def parts(root: Any) -> list[Any]:
@@ -59,11 +104,12 @@ def _undecorated(value: Any) -> Any:
     return value
 
 
-def _describe(part: Any) -> str:
+def _describe(part: Any, with_values: bool) -> str:
     if is_a(part, functools.partial):
-        return _constants([*part.args, *part.keywords, *part.keywords.values()])
+        return _constants([*part.args, *part.keywords, *part.keywords.values()] if with_values else [])
     if type(part) is FunctionType:
-        return (_source(part.__code__) or _instructions(part.__code__)) + _constants(bound_to(part))
+        code = _source(part.__code__) or _instructions(part.__code__)
+        return code + _constants(bound_to(part) if with_values else [])
     return str(getattr(part, "__name__", type(part).__name__))
 
 
@@ -73,7 +119,7 @@ def _constants(values: list[Any]) -> str:
 
 
 def _source(code: CodeType) -> str | None:
-    """The definition without decorators, comments and layout. Unlike bytecode, it is the same in any Python."""
+    """The definition without decorators, comments and layout. Unlike bytecode, it rarely depends on the Python version."""
     import ast
     import inspect
     import tokenize

@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from ._errors import once, print_warning
 from ._plain import Encoder, from_lines
 
 
@@ -36,7 +37,7 @@ def to_input(items: Iterable[Any]) -> tuple[list[str], bytes, int]:
     # A plain list drops empty items, and treats these characters specially.
     if text and all(values) and text.count("\0") == len(values) - 1 and not any(c in text for c in "\n\r\ufeff"):
         return ["--lines=-"], text.encode(errors="surrogateescape") + b"\0", len(values)
-    return ["--jsonl=-"], Encoder().to_lines(values).encode(), len(values)
+    return ["--jsonl=-"], Encoder(once(print_warning)).to_lines(values).encode(), len(values)
 
 
 def of_request(request: dict[str, Any], kind: str) -> list[Any]:

@@ -8,8 +8,8 @@ import os
 from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Generic, Literal, TypeVar
 
-from . import _identity, _items, _program, _records
-from ._errors import Error, Incomplete
+from . import _identity, _items, _plain, _program, _records
+from ._errors import Error, Incomplete, once, print_warning
 from ._processes import Pool
 from ._serve import Handler
 
@@ -61,12 +61,16 @@ class Job:
         lease: float | None = None,
         rate: str | None = None,
         start: Literal["fork", "spawn"] = "fork",
+        reseed: bool | None = None,
+        version: str | int | None = None,
     ) -> Callable[[Function], Worker[Function]]:
         """Makes a function the job's worker. An item is done when the function returns, and fails when it raises.
 
         The function gets one item, or with `batch` a list of up to that many. `setup` runs once in each process, and
         its value becomes the function's first argument. With `start="spawn"`, each process is a fresh interpreter
-        instead of a fork. The other options are those of `gossipctl work`, in seconds.
+        instead of a fork. `reseed` says whether random generators get a new seed in each process; if it is unset, they
+        do, with a warning. `version` replaces the checksum that tells a changed function from an unchanged one. The
+        other options are those of `gossipctl work`, in seconds.
         """
         if start not in ("fork", "spawn"):
             raise ValueError(f'start must be "fork" or "spawn", not {start!r}')
@@ -81,16 +85,29 @@ class Job:
             **{name: f"{round(seconds * 1000)}ms" for name, seconds in times.items() if seconds is not None},
         }
         flags = [f"--{name}={value}" for name, value in options.items() if value is not None]
-        return lambda function: Worker(self, function, setup, batch is not None, flags, processes, start)
+        return lambda function: Worker(
+            self, function, setup, batch is not None, flags, processes, start, reseed, version
+        )
 
-    def results(self, *, partial: bool = False) -> list[Any]:
+    def results(self, *, partial: bool = False, string_keys: bool | None = None) -> list[Any]:
         """The return value for each item, in input order. An array becomes a list, and a skipped item has None.
 
-        Raises `Incomplete` if any other result is missing. With `partial`, such an item has None too.
+        Raises `Incomplete` if any other result is missing. With `partial`, such an item has None too. `string_keys`
+        says whether the keys of dictionaries become strings, as in JSON; if it is unset, they do not, with a warning.
         """
+        warn = once(print_warning)
+
+        def convert_keys(value: dict[Any, Any]) -> dict[Any, Any]:
+            if string_keys is None and any(not isinstance(key, (str, tuple)) for key in value):
+                warn(
+                    "a result has keys that are not strings. Give results() string_keys=False to keep them, or "
+                    "string_keys=True to convert them"
+                )
+            return _plain.with_string_keys(value) if string_keys else value
+
         with self._open_results(partial) as (total, stream):
             values: list[Any] = [None] * total
-            for position, batch in _batches(stream, arrays=False):
+            for position, batch in _batches(stream, arrays=False, convert_keys=convert_keys):
                 values[position : position + len(batch)] = batch
         return values
 
@@ -159,7 +176,9 @@ class Job:
         return (self._definition or self._load(["run", "get", "--", self.name]))[key]
 
 
-def _batches(stream: IO[bytes], arrays: bool) -> Iterator[tuple[int, list[Any]]]:
+def _batches(
+    stream: IO[bytes], arrays: bool, convert_keys: _records.ConvertKeys = dict
+) -> Iterator[tuple[int, list[Any]]]:
     """The first position and the values of each record. If the stream breaks off, `gossipctl` reports why."""
     while (line := stream.readline()).endswith(b"\n"):
         position, count, length = map(int, line.split())
@@ -167,7 +186,7 @@ def _batches(stream: IO[bytes], arrays: bool) -> Iterator[tuple[int, list[Any]]]
         if len(output) < length:
             return
         try:
-            values = _records.decode(output, arrays)
+            values = _records.decode(output, arrays, convert_keys)
         except ValueError:
             values = []
         if len(values) != count:
@@ -187,6 +206,8 @@ class Worker(Generic[Function]):
         flags: list[str],
         processes: int = 1,
         start: str = "fork",
+        reseed: bool | None = None,
+        version: str | int | None = None,
     ):
         self.job = job
         self.function = function
@@ -196,6 +217,8 @@ class Worker(Generic[Function]):
         self._flags = flags
         self._processes = processes
         self._start = start
+        self._reseed = reseed
+        self._version = None if version is None else str(version)
 
     def run(self) -> None:
         """Works until the job has ended, together with any other machines.
@@ -205,23 +228,41 @@ class Worker(Generic[Function]):
         """
         job = self.job
         stores_results = job._results is not None
-        handler = Handler(self.function, self._setup, job._defined("kind"), self._is_batch, stores_results)
-        label = _identity.label(self.function, self._setup)
-        arguments = ["work", job.name, "--persistent", f"--label={label}", *self._flags]
+        handler = Handler(
+            self.function, self._setup, job._defined("kind"), self._is_batch, stores_results, self._reseed
+        )
+        label = _identity.label(self.function, self._setup, self._version)
+        # `gossipctl` compares whole labels, and would warn about another form of the same one.
+        last = self._last_command()
+        command = last if label.matches(last) else str(label)
+        arguments = ["work", job.name, "--persistent", f"--label={command}", *self._flags]
         if stores_results:
             arguments.append("--shared-results")
         pool = Pool(handler, self._processes, self._start)
         code = pool.run([*_program.command(job._endpoints), *arguments])
         if code != 0:
             raise self._failure(code)
-        if pool.has_started_any:
+        if not pool.has_started_any:
+            self._check_finished_by(label)
+
+    def _last_command(self) -> str:
+        progress = json.loads(self.job._call(["run", "progress", "--", self.job.name]))
+        return progress.get("command") or ""
+
+    def _check_finished_by(self, label: _identity.Label) -> None:
+        last = self._last_command()
+        if _identity.is_unknown(last) or label.matches(last):
             return
-        last = json.loads(job._call(["run", "progress", "--", job.name]))["command"]
-        if _identity.differs(label, last):
+        cause = label.other_cause(last)
+        if cause is None:
             raise Error(
-                f"{label} ran nothing, because a different function has finished {job.name}: {last}. "
+                f"{label} ran nothing, because a different function has finished {self.job.name}: {last}. "
                 "Use Job.reset() to run all items again, or another name for the job"
             )
+        print_warning(
+            f"{label.name} ran nothing, and may not be the function that has finished {self.job.name}: {cause}. "
+            "If that changes the results, use Job.reset(). To decide this yourself, give new jobs' workers version="
+        )
 
     def _failure(self, code: int) -> Error:
         job = self.job

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import AsyncIterable, Awaitable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
+from ._errors import Warn
 from ._plain import are_scalars
 
 if TYPE_CHECKING:
@@ -47,7 +48,8 @@ class EventLoop:
 class Finisher:
     """Finishes the value of one call."""
 
-    def __init__(self, loop: EventLoop, is_discarded: bool) -> None:
+    def __init__(self, loop: EventLoop, warn: Warn, is_discarded: bool) -> None:
+        self._warn = warn
         self._loop = loop
         self._is_discarded = is_discarded
         # A discarded value may contain itself.
@@ -82,9 +84,20 @@ class Finisher:
             return None if self._is_discarded and _is_handle(value) else self.elements(value)
         # Without an index, it computes its elements. They may not be all of its data, so they are not stored.
         if self._is_discarded and isinstance(value, Iterable) and not hasattr(value, "__getitem__"):
-            return self.elements(value)
+            return self.elements(self._remaining(value))
         # An iterator may fill the same array again.
         return _copy_of_array(value) if self._iterators and not self._is_discarded else value
+
+    def _remaining(self, value: Iterable[Any]) -> Iterable[Any]:
+        """A resource that the function has used up, such as an HTTP response, may refuse to start again."""
+        try:
+            return iter(value)
+        except Exception as error:
+            if not hasattr(value, "close"):
+                raise
+            kind = type(value).__name__
+            self._warn(f"the returned {kind} cannot be iterated ({type(error).__name__}), and counts as finished")
+            return ()
 
     def elements(self, values: Iterable[Any]) -> list[Any]:
         if isinstance(values, (list, tuple)) and are_scalars(values):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from types import CodeType, FrameType, FunctionType, ModuleType
@@ -68,32 +67,3 @@ def _references(value: Any) -> list[Any]:
 def _length(collection: Any) -> int:
     """The `__len__` of a subclass may load data, or fail."""
     return next(kind.__len__(collection) for kind in _COLLECTIONS if is_a(collection, kind))
-
-
-def random_generators(objects: Iterable[Any]) -> list[Any]:
-    """The generators among the objects, and the global ones of NumPy and PyTorch."""
-    names = [
-        ("random", "Random"),
-        ("numpy.random", "RandomState"),
-        ("numpy.random", "Generator"),
-        ("torch", "Generator"),
-    ]
-    kinds = tuple(_loaded(names))
-    generators = [value for value in objects if is_a(value, kinds)]
-    return generators + _loaded([("numpy.random.mtrand", "_rand"), ("torch", "default_generator")])
-
-
-def _loaded(names: list[tuple[str, str]]) -> list[Any]:
-    return [getattr(sys.modules[module], name) for module, name in names if hasattr(sys.modules.get(module), name)]
-
-
-def reseed(generators: Iterable[Any]) -> None:
-    """A copy of a generator would give every process the same numbers."""
-    for generator in generators:
-        if hasattr(generator, "bit_generator"):
-            generator.bit_generator.state = type(generator.bit_generator)().state
-        elif hasattr(generator, "_bit_generator"):
-            # This also drops the normal deviate that NumPy's older generator keeps for its next call.
-            generator.set_state(type(generator._bit_generator)().state)
-        else:
-            generator.seed()

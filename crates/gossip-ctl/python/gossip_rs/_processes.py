@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from . import _files, _lifeline, _program, _reports
-from ._errors import Error, Incomplete
+from ._errors import Error, Incomplete, once, print_warning
 from ._serve import Handler
 
 if TYPE_CHECKING:
@@ -36,6 +36,9 @@ class Pool:
         self._error: Error | None = None
         self._unfinished: set[tuple[str, str]] = set()
         self._writers: dict[str, set[str]] = {}
+        self._logs: set[str] = set()
+        self._warn = once(print_warning)
+        self._environment: dict[str, str] | None = None
         self._stack = contextlib.ExitStack()
         self._passed: list[int] = []
         self._forks: Forks | None = None
@@ -43,6 +46,10 @@ class Pool:
             from . import _fork
 
             self._forks = _fork.Forks(handler, processes)
+        else:
+            from . import _spawn
+
+            self._environment = _spawn.environment(processes)
 
     def run(self, command: Sequence[str]) -> int:
         """Runs this `gossipctl work` with the worker processes. Returns its exit code when all of them have exited."""
@@ -67,6 +74,9 @@ class Pool:
     def _check_abandoned_files(self) -> None:
         unfinished = [path for _, path in self._unfinished]
         overwritten = [path for path, writers in self._writers.items() if len(writers) > 1]
+        for path in self._logs.intersection(overwritten):
+            self._warn(f'the processes have overwritten lines of the log {path}. Open it with mode "a"')
+            overwritten.remove(path)
         if unfinished:
             cause = f"a process ended without closing the archive or compressed file {unfinished[0]}"
         elif overwritten:
@@ -87,7 +97,9 @@ class Pool:
         self._pass_on(lifeline)
         line = [*command, "--", *self._worker_command(self._pass_on(outbox.fileno()))]
         try:
-            work = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, pass_fds=self._passed)
+            work = subprocess.Popen(
+                line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, pass_fds=self._passed, env=self._environment
+            )
         except OSError as error:
             raise _program.not_started(error) from error
         self._stack.enter_context(work)
@@ -136,10 +148,14 @@ class Pool:
             self._forks.start(message, descriptors, self._reporter, private)
         elif kind == _reports.STARTED:
             self.has_started_any = True
-        elif kind in (_reports.UNFINISHED, _reports.OVERWRITTEN):
+        elif kind == _reports.WARNING:
+            self._warn(text)
+        elif kind in (_reports.UNFINISHED, _reports.OVERWRITTEN, _reports.OVERWRITTEN_LOG):
             self._writers.setdefault(path, set()).add(pid)
             if kind == _reports.UNFINISHED:
                 self._unfinished.add((pid, path))
+            elif kind == _reports.OVERWRITTEN_LOG:
+                self._logs.add(path)
         elif kind == _reports.CLOSED:
             self._unfinished.discard((pid, path))
         elif self._error is None:

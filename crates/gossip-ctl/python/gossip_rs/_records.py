@@ -15,10 +15,13 @@ import contextlib
 import math
 import struct
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from . import _plain
+from ._errors import Warn
+
+ConvertKeys = Callable[[dict[Any, Any]], dict[Any, Any]]
 
 _MAGIC = b"\0gossip-values 1\n"
 _TAGS = ("$array", "$pairs")
@@ -32,8 +35,8 @@ _FORMATS = {
 }
 
 
-def encode(values: Sequence[Any]) -> str | bytes:
-    encoder = _Encoder()
+def encode(values: Sequence[Any], warn: Warn) -> str | bytes:
+    encoder = _Encoder(warn)
     lines = encoder.to_lines(values)
     return b"".join([_MAGIC, lines.encode(), b"\0", encoder.data]) if encoder.has_tags else lines
 
@@ -46,7 +49,7 @@ def encode_rows(array: Any) -> bytes:
     return b"".join([_MAGIC, *lines, b"\0", array.tobytes()])
 
 
-def decode(output: bytes, arrays: bool) -> list[Any]:
+def decode(output: bytes, arrays: bool, convert_keys: ConvertKeys) -> list[Any]:
     """Without `arrays`, an array becomes a list, and NumPy is not needed."""
     if not output.startswith(_MAGIC):
         return _plain.from_lines(output.decode())
@@ -57,21 +60,22 @@ def decode(output: bytes, arrays: bool) -> list[Any]:
         if "$array" in members:
             return (_to_array if arrays else _to_list)(data, *members["$array"])
         if "$pairs" in members:
-            return {_to_key(key): value for key, value in members["$pairs"]}
+            return convert_keys({_to_key(key): value for key, value in members["$pairs"]})
         return members
 
     return _plain.from_lines(output[len(_MAGIC) : end].decode(), object_hook=restore)
 
 
 class _Encoder(_plain.Encoder):
-    def __init__(self) -> None:
+    def __init__(self, warn: Warn) -> None:
+        super().__init__(warn)
         self.data = bytearray()
         self.has_tags = False
 
     def dictionary(self, value: dict[Any, Any]) -> Any:
         if all(isinstance(key, str) and key not in _TAGS for key in value):
             return super().dictionary(value)
-        keys = [_to_key(_plain.Encoder().plain(key)) for key in value]
+        keys = [_to_key(_plain.Encoder(self._warn).plain(key)) for key in value]
         if len(set(keys)) < len(keys):
             raise _plain.refusal(value, ", because two of its keys would become equal")
         self.has_tags = True

@@ -12,13 +12,16 @@ STARTED = b"s"
 FAILED = b"f"
 """The work must stop, and no item is at fault."""
 REFUSED = b"r"
-"""The work must stop, because a result cannot be stored."""
+"""The work must stop, because the results of a batch do not match its items."""
+WARNING = b"w"
 UNFINISHED = b"u"
 """A process id and a path: the file is unreadable unless that process closes it."""
 OVERWRITTEN = b"o"
 """A process id and a path: that process keeps writing to the file, and has not opened it for appending."""
+OVERWRITTEN_LOG = b"l"
+"""The same for a log."""
 CLOSED = b"c"
-"""Withdraws one of these two messages."""
+"""Withdraws one of these three messages."""
 
 
 class Reporter:

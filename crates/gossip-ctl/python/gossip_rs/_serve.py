@@ -6,13 +6,14 @@ import binascii
 import json
 import os
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, NamedTuple
 
 from . import _files, _items, _objects, _records, _reports
-from ._errors import Error, NoRetry
+from ._errors import Error, NoRetry, Warn, once
 from ._lazy import EventLoop, Finisher
-from ._plain import Unstorable, labels, listed
+from ._plain import labels, listed
+from ._seeds import Seeds
 
 
 class Task(NamedTuple):
@@ -39,6 +40,11 @@ class Handler(NamedTuple):
     kind: str
     is_batch: bool
     stores_results: bool
+    reseed: bool | None
+
+
+class WrongShape(TypeError):
+    """The results of a batch cannot be matched with its items."""
 
 
 class Server:
@@ -49,6 +55,7 @@ class Server:
         handler: Handler,
         reporter: _reports.Reporter,
         writers: _files.Writers,
+        generators: list[Any],
         check: Callable[[bool], None] = lambda _: None,
     ) -> None:
         self._handler = handler
@@ -56,29 +63,37 @@ class Server:
         self._writers = writers
         self._check = check
         self._loop = EventLoop()
-        self._at_risk: dict[str, bool] = {}
+        self._at_risk: dict[str, bytes] = {}
+        self._warn = once(lambda text: reporter.send(_reports.WARNING, text))
+        self._seeds = Seeds(generators, handler.reseed, self._warn)
 
     def serve(self, requests: int, answers: int) -> None:
         """Returns at the end of the requests."""
         self._reporter.send(_reports.STARTED)
         state = self._set_up()
+        next_seed_check = 1
         with open(requests, "rb", closefd=False) as lines, open(answers, "wb", closefd=False) as out:
-            for line in lines:
+            for calls, line in enumerate(lines, 1):
                 answer = self._answer(state, json.loads(line))
+                # Reading the generators can take longer than a call, so the interval doubles.
+                if calls == next_seed_check:
+                    self._seeds.warn_if_used()
+                    next_seed_check *= 2
                 # What the function has written must not be lost once its items count as done.
                 self._writers.update()
                 self._writers.flush()
                 self._report_files(self._writers.at_risk())
                 out.write(answer)
                 out.flush()
+        self._seeds.warn_if_used()
         self._loop.close()
         self._report_files({})
 
-    def _report_files(self, at_risk: dict[str, bool]) -> None:
+    def _report_files(self, at_risk: dict[str, bytes]) -> None:
         for path in self._at_risk.keys() - at_risk.keys():
             self._reporter.send(_reports.CLOSED, f"{os.getpid()} {path}")
         for path in at_risk.keys() - self._at_risk.keys():
-            self._reporter.send(_reports.UNFINISHED if at_risk[path] else _reports.OVERWRITTEN, f"{os.getpid()} {path}")
+            self._reporter.send(at_risk[path], f"{os.getpid()} {path}")
         self._at_risk = at_risk
 
     def _set_up(self) -> tuple[Any, ...]:
@@ -106,10 +121,11 @@ class Server:
         answer = {"id": request["id"], "ok": True}
         try:
             output = self._call(state, request)
-        except Unstorable as error:
-            # Another try would give the same, and a smaller batch might fit by accident.
-            self._reporter.stop(f"the work has stopped at item {request['items'][0]!r:.200}: {error}", _reports.REFUSED)
         except Exception as error:  # noqa: BLE001
+            # A failed batch would be halved, and a smaller one might fit by accident.
+            if isinstance(error, WrongShape) and len(request["items"]) > 1:
+                first = request["items"][0]
+                self._reporter.stop(f"the work has stopped at item {first!r:.200}: {error}", _reports.REFUSED)
             answer.update(ok=False, error=_reports.describe_exception(), retry=not isinstance(error, NoRetry))
         _task = None
         self._check(not answer["ok"])
@@ -122,7 +138,7 @@ class Server:
         """Runs the function, and returns the output to store."""
         handler = self._handler
         items = _items.of_request(request, handler.kind)
-        finisher = Finisher(self._loop, is_discarded=not handler.stores_results)
+        finisher = Finisher(self._loop, self._warn, is_discarded=not handler.stores_results)
         returned = finisher.wait(handler.function(*state, list(items) if handler.is_batch else items[0]))
         if not handler.stores_results:
             finisher.finish(returned)
@@ -130,25 +146,33 @@ class Server:
         array = _records.as_numeric(returned) if handler.is_batch else None
         if array is not None and array.ndim > 1 and len(array) == len(items):
             return _records.encode_rows(array)
-        results = finisher.elements(_one_per_item(returned, items) if handler.is_batch else [returned])
+        results = finisher.elements(_one_per_item(returned, items, self._warn) if handler.is_batch else [returned])
         if len(results) != len(items):
             kind = type(returned).__name__
-            raise Unstorable(f"the function returned a {kind} with {len(results)} results for {len(items)} items")
-        return _records.encode(results)
+            raise WrongShape(f"the function returned a {kind} with {len(results)} results for {len(items)} items")
+        return _records.encode(results, self._warn)
 
 
-def _one_per_item(returned: Any, items: list[Any]) -> Any:
+def _one_per_item(returned: Any, items: list[Any], warn: Warn) -> Any:
     if type(returned) is list:
         return returned
     kind = type(returned).__name__
     if not _items.is_sequence(returned):
-        raise Unstorable(f"the function must return a list with a result per item, not {kind}")
-    if labels(returned) not in (None, items):
-        raise Unstorable(f"the labels of the returned {kind} are not the items. If its order is right, use tolist()")
-    positions = list(range(len(items)))
-    is_numbered = hasattr(returned, "keys") and labels(returned) is None
-    if is_numbered and items != positions and all(position in items for position in positions):
-        raise Unstorable(f"the labels of the returned {kind} may be items or positions. Return a list in item order")
+        raise WrongShape(f"the function must return a list with a result per item, not {kind}")
+    keys = list(returned.keys()) if hasattr(returned, "keys") else items
+    if keys != items and len(keys) == len(items):
+        remedy = "If its order is right, use tolist()"
+        if _is_reordered(keys, items) or _is_reordered(keys, range(len(items))):
+            raise WrongShape(f"the labels of the returned {kind} are not in the order of the items. {remedy}")
+        if labels(returned) is not None:
+            warn(f"the labels of the returned {kind} are not the items, so it is read by position. {remedy}")
     if hasattr(returned, "tolist") and labels(returned) is None:
         return listed(returned)
     return returned
+
+
+def _is_reordered(keys: Iterable[Any], expected: Iterable[Any]) -> bool:
+    """Compares texts, because the function may have turned its items into paths or numbers."""
+    key_texts = list(map(str, keys))
+    expected_texts = list(map(str, expected))
+    return key_texts != expected_texts and sorted(key_texts) == sorted(expected_texts)

@@ -3,40 +3,36 @@
 from __future__ import annotations
 
 import contextlib
-import io
 import os
 import pickle
 import signal
 import sys
 import tempfile
 from collections.abc import Iterator
-from typing import Any, BinaryIO
+from typing import BinaryIO
 
-from . import _files, _objects, _processes, _reports
+from . import _files, _objects, _processes, _reports, _seeds
 from ._errors import Error
 from ._serve import Handler, Server
 
 _MAIN = "import sys; sys.path[:] = sys.argv[4:]; from gossip_rs._spawn import main; main()"
+
+# OpenBLAS, MKL, BLIS, NumExpr and PyTorch follow the first one, unless the user has set their own variables.
+_THREAD_LIMITS = ("OMP_NUM_THREADS", "NUMBA_NUM_THREADS", "POLARS_MAX_THREADS")
 
 
 @contextlib.contextmanager
 def serialize(handler: Handler) -> Iterator[BinaryIO]:
     """Writes the function to a file, with everything that it uses. So the main script need not run again."""
     try:
-        import cloudpickle  # type: ignore[import-untyped]
+        from . import _pickling
     except ImportError as error:
         raise Error('start="spawn" needs the package cloudpickle') from error
-
-    class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
-        def reducer_override(self, value: Any) -> Any:
-            if _needs_its_file(value):
-                raise pickle.PicklingError(f"a copy of this {type(value).__name__} would not use its file")
-            return super().reducer_override(value)
 
     with tempfile.TemporaryFile() as file:
         pickle.dump(sys.argv, file)
         try:
-            Pickler(file).dump(handler)
+            _pickling.dump(handler, file)
         except Exception as error:
             raise Error(
                 f"the function uses an object that cannot be sent to another process: {error}. Create it in `setup`"
@@ -45,16 +41,12 @@ def serialize(handler: Handler) -> Iterator[BinaryIO]:
         yield file
 
 
-def _needs_its_file(value: Any) -> bool:
-    """Pickling would turn such a value into a copy in memory."""
-    if _objects.is_a(value, io.TextIOWrapper):
-        return value not in (sys.stdout, sys.stderr)
-    numpy = sys.modules.get("numpy")
-    while numpy and _objects.is_a(value, numpy.ndarray):
-        if _objects.is_a(value, numpy.memmap) and value.mode in ("r+", "w+"):
-            return True
-        value = value.base
-    return False
+def environment(processes: int) -> dict[str, str]:
+    """Divides the cores among the processes, because a native library would start a thread per core in each."""
+    if processes <= 1:
+        return dict(os.environ)
+    threads = max(1, len(os.sched_getaffinity(0)) // processes)
+    return {**dict.fromkeys(_THREAD_LIMITS, str(threads)), **os.environ}
 
 
 def command(reports: int, serialized: int, stdout: int) -> list[str]:
@@ -79,19 +71,21 @@ def main() -> None:
     writers.ignore_open_descriptors()
     try:
         handler = _load(serialized, reporter)
-        _objects.reseed(_objects.random_generators(_objects.nearby([handler.function, handler.setup])))
-        Server(handler, reporter, writers).serve(requests, answers)
+        generators = _seeds.generators_among(_objects.nearby([handler.function, handler.setup]))
+        Server(handler, reporter, writers, generators).serve(requests, answers)
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)
 
 
 def _load(serialized: int, reporter: _reports.Reporter) -> Handler:
+    from . import _pickling
+
     _processes.is_loading = True
     try:
         # Opening it again gives this process its own offset.
         with open(f"/proc/self/fd/{serialized}", "rb") as file:
             sys.argv = pickle.load(file)
-            handler: Handler = pickle.load(file)
+            handler = _pickling.load(file)
     except (Exception, SystemExit):  # noqa: BLE001
         reporter.stop(f"a new process cannot load the function:\n{_reports.describe_exception()}")
     _processes.is_loading = False

@@ -96,9 +96,11 @@ def test_a_table_or_a_series_never_loses_its_labels() -> None:
     job = gossip_rs.Job.create("job", items=["a", "b"], results="out")
     square = {"x": [1, 2], "y": [3, 4]}
     counts = pandas.Series(["a", "b", "b"]).value_counts()
-    for refused in (pandas.DataFrame(square), polars.DataFrame(square), counts, [counts, counts]):
+    for refused in (pandas.DataFrame(square), polars.DataFrame(square), counts, pandas.Series([2, 1]).sort_values()):
         with pytest.raises(gossip_rs.Incomplete, match="DataFrame|Series"):
             job.worker(batch=2)(lambda _, value=refused: value).run()
+    with pytest.raises(gossip_rs.Incomplete, match="2 failed.*Series"):
+        job.worker(tries=1)(lambda _: counts).run()
     for accepted in (counts.sort_index(), pandas.Series([1, 2]), polars.Series([1, 2])):
         job.reset()
         job.worker(batch=2)(lambda _, value=accepted: value).run()

@@ -66,7 +66,7 @@ def test_items_arrive_unchanged(items: Any) -> None:
 
 
 def test_unsuitable_items_are_rejected() -> None:
-    for items in ("abc", {"a", "b"}, [object()], [{1: "a"}]):
+    for items in ("abc", {"a", "b"}, [object()], [{1: "a", "1": "b"}], [{(1, 2): "a"}]):
         with pytest.raises(TypeError):
             gossip_rs.Job.create("job", items=items)
     with pytest.raises(ValueError, match="no items"):
@@ -187,13 +187,45 @@ def test_only_a_different_function_that_runs_nothing_raises(capfd: pytest.Captur
     job.worker()(scale(2)).run()
     job.worker(processes=2, start="spawn")(scale(2)).run()
     assert "warning" not in capfd.readouterr().err
-    others: list[Callable[[int], Any]] = [scale(3), lambda item: item, str]
+    job.worker()(scale(3)).run()
+    assert "its bound values differ" in capfd.readouterr().err
+    others: list[Callable[[int], Any]] = [lambda item: item, str]
     for other in others:
         with pytest.raises(gossip_rs.Error, match="different function"):
             job.worker()(other).run()
     job.reset()
     job.worker()(scale(3)).run()
     assert job.results() == [0, 3, 6]
+
+
+def test_a_version_replaces_the_checksum(capfd: pytest.CaptureFixture[str]) -> None:
+    job = gossip_rs.Job.create("job", items=range(2))
+    job.worker(version="key: 1")(lambda item: item).run()
+    job.worker(version="key: 1")(lambda item: -item).run()
+    assert "warning" not in capfd.readouterr().err
+    with pytest.raises(gossip_rs.Error, match="different function"):
+        job.worker(version="key: 2")(lambda item: item).run()
+    job.worker()(lambda item: item).run()
+    assert "only one of them has version=" in capfd.readouterr().err
+
+
+def test_the_label_of_another_release_or_python_is_understood(capfd: pytest.CaptureFixture[str]) -> None:
+    def identity(item: int) -> int:
+        return item
+
+    def run_after(label: str) -> str:
+        job = gossip_rs.Job.create("job", items=range(1))
+        job.reset()
+        subprocess.run(["gossipctl", "work", "job", f"--label={label}", "--", "true"], check=True)
+        capfd.readouterr()
+        job.worker()(identity).run()
+        return capfd.readouterr().err
+
+    # Version 0.4.0 has stored this label.
+    assert "warning" not in run_after("identity-b43bc4a3")
+    assert "version of Python differs" in run_after("identity-00000000/python3.0/00000000")
+    with pytest.raises(gossip_rs.Error, match="different function"):
+        run_after("identity-00000000")
 
 
 def test_an_edited_helper_changes_the_function_and_a_comment_does_not() -> None:

@@ -1,6 +1,7 @@
 """What a worker process inherits, and how it ends."""
 
 import atexit
+import copy
 import ctypes
 import functools
 import gzip
@@ -27,11 +28,11 @@ from conftest import Method
 import gossip_rs
 
 
-def in_two_processes(function: Callable[[], Any], method: Method = "fork") -> list[Any]:
+def in_two_processes(function: Callable[[], Any], method: Method = "fork", **options: Any) -> list[Any]:
     """Calls the function once in each of two processes."""
     job = gossip_rs.Job.create("job", items=range(2), results="out")
 
-    @job.worker(processes=2, start=method, stall=60)
+    @job.worker(processes=2, start=method, stall=60, **options)
     def meet(item: int) -> Any:
         Path(f"arrived-{item}").touch()
         while not Path(f"arrived-{1 - item}").exists():
@@ -64,6 +65,22 @@ def test_each_process_draws_its_own_numbers(method: Method) -> None:
     generators: list[Any] = [random.Random(), numpy.random.default_rng(), numpy.random.RandomState(), numpy.random]
     first, second = in_two_processes(lambda: [generator.random() for generator in generators], method)
     assert len({*first, *second}) == 8
+
+
+@pytest.mark.parametrize("reseed", [None, True, False])
+def test_new_seeds_warn_once_unless_declared(reseed: Any, method: Method, capfd: pytest.CaptureFixture[str]) -> None:
+    generator = random.Random(1)
+    numbers = in_two_processes(lambda: generator.random(), method, reseed=reseed)
+    assert numbers.count(generator.random()) == (2 if reseed is False else 0)
+    assert capfd.readouterr().err.count("got a new seed") == (1 if reseed is None else 0)
+
+
+@pytest.mark.parametrize("use", [id, copy.deepcopy])
+def test_new_seeds_warn_only_if_they_are_used(use: Callable[[Any], Any], capfd: pytest.CaptureFixture[str]) -> None:
+    generators = [random.Random(1), numpy.random.default_rng(1), numpy.random.RandomState(1)]
+    system = random.SystemRandom()
+    in_two_processes(lambda: [bool(use(generators)), random.choice("ab"), system.random()])
+    assert ("got a new seed" in capfd.readouterr().err) == (use is copy.deepcopy)
 
 
 def test_an_inherited_archive_is_refused_and_stays_intact() -> None:

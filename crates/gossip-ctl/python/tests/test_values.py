@@ -73,16 +73,28 @@ def test_keys_masks_and_groups_are_kept() -> None:
         ("abcd", "not str"),
         (dict.fromkeys(range(4)), "not dict"),
         (None, "not NoneType"),
-        ([{"a": {1}}] * 4, "type set"),
-        (numpy.zeros(4, "datetime64[ns]"), "datetime64"),
-        ([numpy.zeros(1, [("width", "i4")])] * 4, "width"),
     ],
 )
-def test_an_unsuitable_result_stops_the_work_without_halving(value: Any, cause: str) -> None:
+def test_a_wrong_shape_stops_the_work_without_halving(value: Any, cause: str) -> None:
     job = gossip_rs.Job.create("job", items=range(4), results="out")
     with pytest.raises(gossip_rs.Incomplete, match=cause):
         job.worker(batch=4)(lambda _: value).run()
     assert job.failed() == [] and list(job.iter_results(partial=True)) == []
+
+
+@pytest.mark.parametrize(
+    ("value", "cause"),
+    [
+        ({"a": {1}}, "type set"),
+        (numpy.zeros(1, "datetime64[ns]"), "datetime64"),
+        (numpy.zeros(1, [("width", "i4")]), "width"),
+    ],
+)
+def test_a_value_that_cannot_be_stored_fails_only_its_item(value: Any, cause: str) -> None:
+    job = gossip_rs.Job.create("job", items=range(4), results="out")
+    with pytest.raises(gossip_rs.Incomplete, match=f"1 failed.*{cause}"):
+        job.worker(batch=4, tries=1)(lambda batch: [item or value for item in batch]).run()
+    assert job.results(partial=True) == [None, 1, 2, 3]
 
 
 def test_lazy_values_do_their_work_even_if_they_are_discarded() -> None:

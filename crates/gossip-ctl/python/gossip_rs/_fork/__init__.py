@@ -177,7 +177,8 @@ class _Slot(NamedTuple):
         writers = self.inheritance.writers
         writers.ignore_open_descriptors()
         try:
-            Server(self.handler, self.reporter, writers, guard.check).serve(pipes.requests, pipes.answers)
+            server = Server(self.handler, self.reporter, writers, self.inheritance.generators, guard.check)
+            server.serve(pipes.requests, pipes.answers)
             _shutdown.shut_down(writers)
         finally:
             writers.flush()

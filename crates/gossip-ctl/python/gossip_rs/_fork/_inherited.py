@@ -2,11 +2,11 @@
 
 | inherited | in the fork |
 |---|---|
-| a random generator | gets a new seed |
 | a file for reading or appending | gets its own offset |
 | another file for writing | shares the offset, so that writes follow each other, until it seeks or reads |
 | an archive, or a file that a native library writes | is refused, because the writer's state stays in the fork |
 | a connection, or a pipe for reading | is refused if processes share it, because each could get another's answer |
+| the connection of a log | is shared |
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any, NoReturn
 
-from .. import _files, _identity, _objects
+from .. import _files, _identity, _logs, _objects, _seeds
 from .._errors import Error
 from .._reports import Reporter
 
@@ -34,7 +34,7 @@ class Inheritance:
 
     def __init__(self, function: Any, setup: Any) -> None:
         objects = _objects.nearby([function, setup])
-        self.generators = _objects.random_generators(objects)
+        self.generators = _seeds.generators_among(objects)
         self.writers = _files.Writers()
         self.writers.add(objects)
         self.writers.update()
@@ -66,8 +66,7 @@ class Guard:
         self._connections: dict[int, tuple[socket.socket, str]] = {}
         self._poll = select.poll()
 
-        _objects.reseed(inheritance.generators)
-        inherited = list(_files.descriptors(ignored=[0]))
+        inherited = list(_files.descriptors(ignored=[0, *_logs.connections()]))
         streams = [found.status for found in inherited if found.number <= 2]
         for found in inherited:
             kind = stat.S_IFMT(found.status.st_mode)

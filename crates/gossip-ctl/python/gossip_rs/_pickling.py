@@ -1,0 +1,100 @@
+"""Copies a worker function and its `setup` to a spawned process.
+
+`cloudpickle` refers to a function by name if it can be imported. It copies any other, such as a decorated or nested
+one, and gives it globals of its own. So if the new process imports the module of the function or of `setup`, that
+module's variables would exist twice. Here, the copied functions and variables become part of the imported module.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import io
+import os
+import pickle
+import sys
+from types import FunctionType, ModuleType
+from typing import Any, BinaryIO
+
+import cloudpickle  # type: ignore[import-untyped]
+
+from . import _memory_maps
+from ._objects import is_a
+from ._serve import Handler
+
+_IMPORTABLE = (FunctionType, type, type(functools.cache(len)))
+
+
+def dump(handler: Handler, file: BinaryIO) -> None:
+    start = file.tell()
+    pickler = _Pickler(file)
+    pickler.dump((handler, {}))
+    shared = pickler.imported & {_module_name(handler.function), _module_name(handler.setup)}
+    if not shared:
+        return
+
+    # Only now is it known what is imported and what is copied, so a second pass replaces the first.
+    sent = set(pickler.memo.copy())
+    file.seek(start)
+    file.truncate()
+    pickler = _Pickler(file)
+    variables = {}
+    for module in shared:
+        members = _globals_of(module)
+        pickler.globals_ref[id(members)] = _ImportedGlobals(module)
+        variables[module] = {name: value for name, value in members.items() if id(value) in sent}
+    pickler.dump((handler, variables))
+
+
+def load(file: BinaryIO) -> Handler:
+    loaded: tuple[Handler, dict[str, dict[str, Any]]] = pickle.load(file)
+    handler, variables = loaded
+    for module, members in variables.items():
+        _globals_of(module).update(members)
+    return handler
+
+
+def _module_name(function: Any) -> str | None:
+    """None for the main script and other modules that cannot be imported."""
+    if is_a(function, functools.partial):
+        return _module_name(function.func)
+    name = getattr(function, "__module__", "__main__")
+    return name if name != "__main__" and getattr(sys.modules.get(name), "__spec__", None) else None
+
+
+def _globals_of(module: str) -> dict[str, Any]:
+    return vars(importlib.import_module(module))
+
+
+class _ImportedGlobals:
+    """Becomes the globals of a module when it is loaded."""
+
+    def __init__(self, module: str) -> None:
+        self._module = module
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _globals_of, (self._module,)
+
+
+class _Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
+    def __init__(self, file: BinaryIO) -> None:
+        super().__init__(file)
+        self.imported: set[str] = set()
+
+    def reducer_override(self, value: Any) -> Any:
+        memory_map = _memory_maps.behind(value)
+        is_writable_map = memory_map is not None and memory_map.mode in ("r+", "w+")
+        is_text_file = is_a(value, io.TextIOWrapper) and value not in (sys.stdout, sys.stderr)
+        if is_writable_map or is_text_file:
+            raise pickle.PicklingError(f"a copy of this {type(value).__name__} would not use its file")
+        if memory_map is not None:
+            return _memory_maps.reduce(value, memory_map)
+        if value is os.environ:
+            return getattr, (os, "environ")
+
+        reduced = super().reducer_override(value)
+        if is_a(value, ModuleType):
+            self.imported.add(value.__name__)
+        elif reduced is NotImplemented and is_a(value, _IMPORTABLE):
+            self.imported.add(value.__module__)
+        return reduced
