@@ -1,6 +1,7 @@
 //! Reads a job's items from a table, as spreadsheets save it.
 //!
-//! Whatever is assumed or left out gets a note, except blank rows. A file that can be read in two ways is refused.
+//! Whatever is assumed or left out gets a note, except blank rows. A file is refused if its usual reading would
+//! probably drop or join rows.
 
 mod header;
 mod rows;
@@ -35,7 +36,11 @@ pub(super) fn parse(bytes: Vec<u8>, options: &CsvOptions) -> Result<List, String
         None => Some(header::find(&sample)?),
     };
     for row in &sample[..header.unwrap_or(0)] {
-        list.notes.push(format!("line {} is above the header, and is not an item: {}", row.line, row.excerpt()));
+        let line = row.line;
+        list.notes.push(format!(
+            "line {line} is above the header, and is not an item: {}. If it is the header, use --header-line {line}",
+            row.excerpt()
+        ));
     }
     let columns = match header {
         Some(index) => names(&sample[index], &sample[index + 1..])?,

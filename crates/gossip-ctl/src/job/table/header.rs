@@ -84,17 +84,13 @@ fn are_titles(titles: &[&Row], header: &Row, below: &[Row]) -> bool {
         let numbers = below.iter().filter(|row| is_number(row.cell(column))).count();
         !is_number(header.cell(column)) && numbers * 2 > below.len()
     });
-    if labels_numbers {
-        return wide_rows * 2 > below.len();
-    }
     let is_phrase = |row: &&Row| row.filled().all(|column| row.cell(column).contains(' '));
-    let are_phrases = titles.iter().all(is_phrase);
-    let is_short = titles.len() <= MAX_TITLES;
-    if is_set_apart {
-        return wide_rows * 2 > below.len() && (is_short || are_phrases);
-    }
-    // Nearly every row would need a remark, and none of the first ones.
-    wide_rows * 10 >= below.len() * 9 && is_short && (are_phrases || header.filled().count() > 2)
+    let is_table_full = wide_rows == below.len() && wide_rows >= titles.len();
+    let has_strong_sign = titles.len() == 1 || labels_numbers || header.filled().count() > 2;
+    let weak_signs = [is_set_apart, is_table_full, titles.len() <= MAX_TITLES, titles.iter().all(is_phrase)];
+    let has_two_weak_signs = weak_signs.into_iter().filter(|sign| *sign).count() >= 2;
+    // In a list, few rows have a remark.
+    wide_rows * 2 > below.len() && (has_strong_sign || has_two_weak_signs)
 }
 
 pub(super) fn repeats(header: &Row, row: &Row) -> bool {

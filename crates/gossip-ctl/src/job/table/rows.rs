@@ -110,8 +110,7 @@ impl Source {
 
     /// Looks for a quoted value whose lines could also be rows, as between a quotation mark and a later inch mark.
     ///
-    /// That is an error if the file may have been written without quoting. Commas and semicolons are common in text, as
-    /// in an address of two lines, so with those it can also be just a note.
+    /// That is an error if the file was probably written without quoting, and otherwise a note.
     pub(super) fn check_joined_rows(&self) -> Result<Option<String>, String> {
         if self.multiline_cells == 0 {
             return Ok(None);
@@ -131,13 +130,28 @@ impl Source {
             }
             let cause = format!("line {} has a quote that joins {} lines into one row", row.line, lines.len());
             let remedy = "If each line is a row, use --quoting none";
-            let is_unquoted_csv = self.other_quoted_cells == 0 && whole_rows == lines.len() && whole_rows > 2;
-            if is_unquoted_csv || !b",;".contains(&self.separator) {
+            if self.are_rows(&lines, width) {
                 return Err(format!("{cause}. {remedy}, and otherwise --quoting csv"));
             }
             note.get_or_insert_with(|| format!("{cause}. {remedy}"));
         }
         Ok(note)
+    }
+
+    /// Whether the lines that a quote joins are more like rows of `width` cells than like text.
+    fn are_rows(&self, lines: &[&str], width: usize) -> bool {
+        let [first, .., last] = lines else { return false };
+        let separator = char::from(self.separator);
+        // Code is indented with tabs, and prose has a space after a comma.
+        let style = |line: &str| (line.starts_with(separator), line.contains(&format!("{separator} ")));
+        let is_row = |line: &str| line.split(separator).count() == width && style(line) == style(first);
+        let rows = lines.iter().filter(|line| is_row(line)).count();
+        if width > 1 && !b",;".contains(&self.separator) {
+            return rows >= 2;
+        }
+        // Any line fits a single column, so only a lone quote that could be an inch mark is a sign there.
+        let may_be_inch_mark = self.multiline_cells == 1 && last.ends_with(|c: char| c.is_ascii_digit());
+        self.other_quoted_cells == 0 && rows == lines.len() && rows > 2 && (width > 1 || may_be_inch_mark)
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Result<Row, String>> {

@@ -46,6 +46,25 @@ fn the_forms_that_spreadsheets_save_give_the_same_items() {
 }
 
 #[test]
+fn a_chosen_reading_has_a_note_that_names_its_flag() {
+    let fixture = Fixture::empty();
+    let cases: [(&str, &str, &[&str]); 7] = [
+        ("Customers,\nname,a\nAnn,x\nBo,y\n", "--header-line 1", &["x", "y"]),
+        ("Customers,\nMay 2026,\nname,a\nAnn,x\nBo,y\n", "--header-line 1", &["x", "y"]),
+        ("Host list,\na,note\nx,old\ny,\nz,new\n", "--header-line 1", &["x", "y", "z"]),
+        ("Example Ltd,,\nTickets,,\nBy ops,,\nMay 2026,,\na,b,c\nx,y,z\n", "--header-line 1", &["x"]),
+        ("a\n\"one\ntwo\nthree\"\nshort\n", "--quoting none", &["one\ntwo\nthree", "short"]),
+        ("id\ta\n1\t\"if x:\n\ty()\n\treturn 1\"\n", "--quoting none", &["if x:\n\ty()\n\treturn 1"]),
+        ("id,a\n1,\"Ann\nFlat 2, Elm Road\nSalem, OR\"\n", "--quoting none", &["Ann\nFlat 2, Elm Road\nSalem, OR"]),
+    ];
+    for (run, (content, flag, expected)) in cases.into_iter().enumerate() {
+        let (created, items) = read(&fixture, run, "--csv", content.as_bytes(), "{a}");
+        assert_eq!(items, expected);
+        assert!(created.contains(flag), "case {run}: {created}");
+    }
+}
+
+#[test]
 fn values_are_not_changed() {
     let fixture = Fixture::empty();
     let json = r#"{"id": 123456789012345678901234, "a b":"x\n\"", "tags": {"n": [1.10]}}"#;
@@ -85,7 +104,8 @@ fn an_items_fields_are_its_columns_or_its_value() {
 #[test]
 fn an_ambiguous_or_damaged_file_is_refused_with_its_cause() {
     let fixture = Fixture::empty();
-    let cases: [(&str, &[u8], &str); 32] = [
+    let cases: [(&str, &[u8], &str); 33] = [
+        ("--csv", b"a\tb\n1\t\"Go.\n2\tNow.\"\n", "--quoting none"),
         ("--csv", b"tool,\nsaw,\naxe,blunt\nfile,\n", "line 1 (\"tool\") or line 3"),
         ("--csv", b"tool name,\nhand saw,blunt\nwood axe,\n", "--header-line"),
         ("--csv", b"tool,\nsaw,\naxe,blunt\nfile,lost\n", "--header-line"),
