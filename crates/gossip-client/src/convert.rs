@@ -149,7 +149,7 @@ pub(crate) fn progress(shard: Option<v1::Shard>) -> Result<ShardProgress, Error>
     Ok(ShardProgress { shard: info(shard)?, moved_ms })
 }
 
-fn info(shard: v1::Shard) -> Result<ShardInfo, Error> {
+pub(crate) fn info(shard: v1::Shard) -> Result<ShardInfo, Error> {
     let lease = shard.lease.clone().map(|lease| LeaseRecord {
         worker: lease.worker,
         granted_ms: lease.granted_ms,

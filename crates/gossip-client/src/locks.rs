@@ -6,9 +6,12 @@ use gossip_proto::v1;
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::convert::millis;
+use crate::convert::{self, millis};
 use crate::error::Error;
 use crate::guard::{LeaseGuard, LeaseOptions};
+use crate::retry::Kind;
+use crate::shards::shard_page;
+use crate::types::{Consistency, Page, Read, ShardInfo};
 
 /// The run whose shards are a tenant's locks. Each has its lock's name as its metadata. The run exists only while locks do.
 pub const LOCKS: &str = "@locks";
@@ -16,7 +19,34 @@ pub const LOCKS: &str = "@locks";
 /// A longer wait would overflow a deadline.
 const LONGEST_WAIT: Duration = Duration::from_secs(u32::MAX as u64);
 
+/// A lock that is held, or was held recently.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LockInfo {
+    /// The lock's shard in the run [`LOCKS`].
+    pub shard: ShardInfo,
+    /// When the holder got the lock, in milliseconds on the lease clock. `None` without a lease, and from nodes up to
+    /// version 0.4.0.
+    pub acquired_ms: Option<u64>,
+}
+
 impl Client {
+    /// Lists one page of the tenant's locks.
+    ///
+    /// # Errors
+    /// `RUN_NOT_FOUND` if there are none.
+    pub async fn list_locks(
+        &self,
+        after: Option<&str>,
+        size: u32,
+        consistency: Consistency,
+    ) -> Result<Read<Page<LockInfo>>, Error> {
+        let request = self.list_request(LOCKS, None, after, size, consistency);
+        let response = self.unary(Kind::Read, request).await?;
+        self.set_fence_offset(response.fence_offset);
+        shard_page(response, |shard| Ok(LockInfo { acquired_ms: shard.acquired_ms, shard: convert::info(shard)? }))
+    }
+
     /// Waits for a lock, also through outages, and keeps it until the guard is dropped. A lock needs no set-up. Waiters are
     /// served in order. Must be called inside a tokio runtime.
     ///

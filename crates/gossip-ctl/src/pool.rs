@@ -7,7 +7,7 @@ use gossip_client::{Client, Consistency, Error, Read, ShardInfo};
 
 use crate::pages;
 
-/// Lists the shards of a pool or of the locks. The metadata of each is its item or its name.
+/// Lists the shards of a pool. The metadata of each is its item.
 pub(crate) async fn shards(
     client: &Client,
     run: &str,

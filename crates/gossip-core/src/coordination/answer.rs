@@ -296,6 +296,8 @@ pub struct ShardView {
 pub struct LeaseView {
     /// The worker that holds the lease.
     pub worker: WorkerId,
+    /// When the lease was granted, on the lease clock. `None` for a grant at cluster level 0.
+    pub acquired: Option<Stamp>,
     /// When the lease was granted or last renewed, on the lease clock.
     pub granted: Stamp,
     /// The lease is live while the lease clock is below this value.

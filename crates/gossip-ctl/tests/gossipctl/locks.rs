@@ -47,6 +47,17 @@ fn holders_take_turns_with_rising_fences() {
 }
 
 #[test]
+fn a_lock_is_held_since_its_grant_and_not_its_renewal() {
+    let fixture = Fixture::empty();
+    expect_exit(0, lock(&fixture, "--worker me --hold-at-least 1h", "true").output());
+    let listed = || fixture.node.json("locks")["locks"][0].take();
+    let held_ms = || listed()["held_ms"].as_u64().unwrap();
+    until("the lock is a second old", || held_ms() >= 1_000);
+    fixture.node.json(&format!("renew @locks l --worker me --fence {}", listed()["fence"]));
+    assert!(held_ms() >= 1_000);
+}
+
+#[test]
 fn a_held_lock_is_listed_and_differs_from_an_outage() {
     let fixture = Fixture::empty();
     assert_eq!(fixture.node.json("locks")["locks"], json!([]));

@@ -169,6 +169,7 @@ pub(super) fn wire_shard(shard: ShardView) -> v1::Shard {
         range: Some(wire_range(shard.range)),
         status: wire_shard_status(shard.status).into(),
         fence: shard.fence.0,
+        acquired_ms: shard.lease.as_ref().and_then(|lease| lease.acquired).map(|acquired| acquired.0),
         lease: shard.lease.map(wire_lease),
         cursor: shard.cursor.map(wire_cursor),
         metadata: shard.metadata,

@@ -67,6 +67,7 @@ pub(super) fn shard(run: &Run, name: &str, shard: &Shard, seen: Option<&v1::Shar
         cursor: shard.cursor.as_ref().map(wire_cursor),
         metadata: shard.metadata.to_vec(),
         reason: run.reasons.get(name).map(ToString::to_string).unwrap_or_default(),
+        acquired_ms: seen.and_then(|seen| seen.acquired_ms),
         moved_ms: seen.and_then(|seen| seen.moved_ms),
         skipped: shard.skipped,
     }
