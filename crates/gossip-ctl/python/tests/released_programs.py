@@ -142,6 +142,7 @@ def seed_from_item() -> None:
 
 @program
 def requests_session() -> None:
+    """In version 0.3.0, the processes could also get each other's responses."""
     address = start_server()
     session = import_module("requests").Session()
     session.get(f"http://{address}/0")
