@@ -26,7 +26,7 @@ use lock::LOCK_HELP;
 pub use lock::Lock;
 pub use quota::{QuotaCommand, SetQuota};
 pub use run::{Create, PoolItems};
-pub use work::{Results, Work};
+pub use work::{Children, Results, Work};
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 const AFTER_HELP: &str = "\

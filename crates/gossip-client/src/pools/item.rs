@@ -94,8 +94,20 @@ impl Item {
     /// # Errors
     /// The lease is lost.
     pub async fn report(&self, reason: &str) -> Result<(), Error> {
-        let was_failing = self.0.is_failing.swap(!reason.is_empty(), Ordering::Relaxed);
-        self.0.has_recovered.fetch_or(was_failing && reason.is_empty(), Ordering::Relaxed);
+        self.send_report(reason, !reason.is_empty()).await
+    }
+
+    /// Like [`Item::report`], but the item is not offered to other workers, so its work is not interrupted.
+    ///
+    /// # Errors
+    /// The lease is lost.
+    pub async fn report_and_keep(&self, reason: &str) -> Result<(), Error> {
+        self.send_report(reason, false).await
+    }
+
+    async fn send_report(&self, reason: &str, is_failing: bool) -> Result<(), Error> {
+        let was_failing = self.0.is_failing.swap(is_failing, Ordering::Relaxed);
+        self.0.has_recovered.fetch_or(was_failing && !is_failing, Ordering::Relaxed);
         let client = self.guard().client();
         let request = v1::ReportItemRequest {
             tenant: client.tenant(),

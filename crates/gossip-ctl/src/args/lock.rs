@@ -6,18 +6,19 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use super::work::Children;
 use crate::parse;
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 pub(super) const LOCK_HELP: &str = "\
 Waits for the lock, runs the command, and releases the lock. Waiters are served in order.
 
-  gossipctl lock report --no-wait --hold-at-least 5m --quiet -- ./report.sh
+  gossipctl lock report --no-wait --hold-at-least 5m --children wait -- ./job
   gossipctl lock scheduler -- ./daemon
 
 The command keeps gossipctl's stdin, output and terminal, and receives its signals. It gets GOSSIP_LOCK, and \
 GOSSIP_FENCE, which rises with each holder. The lock is held until its children have exited too. Children that \
-stay idle for 10s after the command's exit are stopped.
+stay idle for 10s after the command's exit are stopped. An upload can look idle, so choose with --children.
 
 If the lock cannot be renewed, all these processes get SIGTERM, and SIGKILL before anyone else can get it. That cannot \
 stop another user's process, as under sudo, or work that a service runs, as with docker or ssh. It also fails on a paused \
@@ -55,11 +56,14 @@ pub struct Lock {
     /// Kill the command and its children this long after a stop signal [default: wait for the command]
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     pub grace: Option<Duration>,
-    /// Wait without limit for the children that the command leaves behind, even idle ones
-    #[arg(long)]
+    /// What happens to the children that the command leaves behind [default: stop them once idle]
+    #[arg(long, value_name = "ACTION")]
+    pub children: Option<Children>,
+    /// The same as --children wait
+    #[arg(long, conflicts_with = "children")]
     pub wait_for_children: bool,
     /// Run no command: print the fence, and hold the lock until stdin ends
-    #[arg(long, conflicts_with_all = ["command", "grace", "wait_for_children"])]
+    #[arg(long, conflicts_with_all = ["command", "grace", "children", "wait_for_children"])]
     pub until_eof: bool,
     /// With --until-eof: after the fence, keep printing when work must stop, in nanoseconds of CLOCK_BOOTTIME
     #[arg(long, conflicts_with = "command")]

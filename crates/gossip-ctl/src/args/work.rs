@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, value_parser};
+use clap::{Args, ValueEnum, value_parser};
+use serde::{Deserialize, Serialize};
 
 use crate::parse;
 
@@ -56,6 +57,9 @@ pub struct Work {
     /// How long a command and its children may take to exit after a signal or a stall, before they are killed
     #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "10s")]
     pub grace: Duration,
+    /// Pools only: what happens to the children that the command leaves behind [default: stop them once idle]
+    #[arg(long, value_name = "ACTION")]
+    pub children: Option<Children>,
     /// Plant a bug
     #[cfg(feature = "mutants")]
     #[arg(long, value_parser = ["job-split-skips-item"])]
@@ -63,6 +67,16 @@ pub struct Work {
     /// The command to run
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+pub enum Children {
+    /// Keep the lease until they have exited
+    Wait,
+    /// Stop them 1s after the command's exit
+    Stop,
+    /// Let them keep running without the lease
+    Leave,
 }
 
 impl Work {

@@ -60,6 +60,8 @@ pub(super) enum Event {
     NotStarted { message: String, is_permanent: bool },
     /// A message for the user about the command's processes.
     Notice(String),
+    /// Why a pool's item does not restart, although its command has exited.
+    Delayed(String),
     /// A line from a persistent command.
     Answer(String),
     /// A persistent command that has answered before has exited without reading the request.
@@ -111,9 +113,9 @@ impl Sender {
         }
     }
 
-    /// Sends an [`Event::Notice`] in the background. A paused `gossipctl` must not keep the supervisor from its deadline.
-    pub(super) fn notify(&self, text: String) {
+    /// Sends an event in the background. A paused `gossipctl` must not keep the supervisor from its deadline.
+    pub(super) fn notify(&self, event: Event) {
         let sender = self.clone();
-        tokio::spawn(async move { sender.send(&Event::Notice(text)).await });
+        tokio::spawn(async move { sender.send(&event).await });
     }
 }

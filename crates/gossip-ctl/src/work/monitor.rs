@@ -139,7 +139,10 @@ impl Monitor {
             }
             tree.check();
             for text in tree.take_notices() {
-                if orphaned { print_in_background(text) } else { self.events.notify(text) }
+                if orphaned { print_in_background(text) } else { self.events.notify(Event::Notice(text)) }
+            }
+            if let Some(reason) = tree.take_delay() {
+                self.events.notify(Event::Delayed(reason));
             }
         }
     }

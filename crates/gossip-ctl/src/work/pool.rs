@@ -37,6 +37,25 @@ const MAX_RECOVERY: Duration = Duration::from_secs(10 * 60);
 /// How long a restart waits to learn whether the pool is paused.
 const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// What `run failed` says about an item.
+#[derive(Clone)]
+enum Health {
+    Good,
+    Failing(String),
+    /// A child delays the restart. It may be doing the work, so the item must not move.
+    Delayed(String),
+}
+
+impl Health {
+    async fn report(self, item: &Item) -> Result<(), gossip_client::Error> {
+        match self {
+            Health::Good => item.report("").await,
+            Health::Failing(reason) => item.report(&reason).await,
+            Health::Delayed(reason) => item.report_and_keep(&reason).await,
+        }
+    }
+}
+
 struct Pool<'a> {
     worker: &'a Worker,
     template: Template,
@@ -76,12 +95,12 @@ impl Pool<'_> {
         self.log(&item, "acquired", "");
         self.items.add(&item);
         let (cursor, cursors) = watch::channel(item.cursor().unwrap_or_default().to_vec());
-        let (reason, reasons) = watch::channel(String::new());
+        let (health, reports) = watch::channel(Health::Good);
         let item = &item;
         tokio::join!(
-            self.keep_running(item, cursor, reason),
+            self.keep_running(item, cursor, health),
             send_latest(item, "cursor", cursors, async |cursor: Vec<u8>| item.save(cursor).await),
-            send_latest(item, "report", reasons, async |reason: String| item.report(&reason).await),
+            send_latest(item, "report", reports, async |health: Health| health.report(item).await),
         );
         match item.guard().check() {
             Ok(()) => self.log(item, "released", ""),
@@ -89,18 +108,19 @@ impl Pool<'_> {
         }
     }
 
-    async fn keep_running(&self, item: &Item, cursor: watch::Sender<Vec<u8>>, reason: watch::Sender<String>) {
+    async fn keep_running(&self, item: &Item, cursor: watch::Sender<Vec<u8>>, health: watch::Sender<Health>) {
         let mut failures = 0;
         let mut recovery = MIN_RECOVERY;
         let recover = |failures: &mut u32| {
             self.has_started.set(true);
-            if std::mem::take(failures) >= REPORT_AFTER {
-                reason.send_replace(String::new());
+            *failures = 0;
+            if matches!(*health.borrow(), Health::Failing(_)) {
+                health.send_replace(Health::Good);
             }
         };
         while item.stopping().now_or_never().is_none() && !self.worker.shutdown.is_stopping() {
             let started = Instant::now();
-            let mut run = pin!(self.run_once(item, &cursor));
+            let mut run = pin!(self.run_once(item, &cursor, &health));
             let ended = tokio::select! {
                 ended = &mut run => ended,
                 () = sleep(recovery) => {
@@ -108,6 +128,9 @@ impl Pool<'_> {
                     run.await
                 }
             };
+            if matches!(*health.borrow(), Health::Delayed(_)) {
+                health.send_replace(Health::Good);
+            }
             let failure = match ended {
                 Ended::Stopped => return,
                 Ended::Abandoned if item.guard().check().is_err() => return,
@@ -131,7 +154,7 @@ impl Pool<'_> {
                     recovery = started.elapsed().saturating_mul(2).clamp(MIN_RECOVERY, MAX_RECOVERY);
                     self.log(item, "failed", &failure);
                     if failures >= REPORT_AFTER {
-                        reason.send_replace(format!("{failures} failures in a row; {failure}"));
+                        health.send_replace(Health::Failing(format!("{failures} failures in a row; {failure}")));
                     }
                 }
             }
@@ -153,7 +176,7 @@ impl Pool<'_> {
         load.value.limit.zip(load.value.leased).is_some_and(|(limit, leased)| leased > u64::from(limit))
     }
 
-    async fn run_once(&self, item: &Item, cursor: &watch::Sender<Vec<u8>>) -> Ended {
+    async fn run_once(&self, item: &Item, cursor: &watch::Sender<Vec<u8>>, health: &watch::Sender<Health>) -> Ended {
         // Such a failure concerns this item, so the worker continues with the others.
         let not_started = |message| Ended::Exited { cause: Cause::NotStarted(message), last_line: None };
         let variables = environment::of_item(item.guard(), &cursor.borrow());
@@ -162,7 +185,9 @@ impl Pool<'_> {
             Err(message) => return not_started(message),
         };
         let save = |latest| drop(cursor.send_replace(latest));
-        let ended = shard_command::supervise(self.worker, item.guard(), &invocation, Role::Item, item.stopping(), save);
+        let report = |reason| drop(health.send_replace(Health::Delayed(reason)));
+        let ended =
+            shard_command::supervise(self.worker, item.guard(), &invocation, Role::Item, item.stopping(), save, report);
         ended.await.unwrap_or_else(|error| not_started(format!("cannot run the command: {error}")))
     }
 

@@ -18,6 +18,9 @@ pub(super) async fn review(client: &Client, load: &RunLoad, args: &Work) -> Resu
     if load.run.run == LOCKS {
         return Err(Failure::rejected("WRONG_RUN_KIND", format!("{LOCKS} holds the locks; use `gossipctl lock`")));
     }
+    if args.children.is_some() && !load.pool {
+        return Err(Failure::Usage(format!("--children needs a pool, but {} is not one", load.run.run)));
+    }
     let command = &args.command;
     if let Some(line) = command.first().and_then(|program| shell_line(program)) {
         return Err(Failure::Usage(format!(

@@ -46,14 +46,14 @@ pub(super) async fn run(worker: &Worker, guard: &LeaseGuard, slot: u16) -> io::R
     let (to_save, unsaved) = watch::channel(None);
     let mut checkpoints = Checkpoints { guard, last: granted.map(|cursor| cursor.key.clone()), is_unordered, to_save };
     let run = async move {
-        let ended =
-            match supervise(worker, guard, &invocation, Role::Task, pending(), |key| checkpoints.push(key)).await? {
-                // The command had resumed from a cursor that may have skipped keys.
-                Ended::Exited { cause: Cause::ExitCode(0), .. } if checkpoints.is_unordered && resumed.is_some() => {
-                    Ended::Stopped
-                }
-                ended => ended,
-            };
+        let on_checkpoint = |key| checkpoints.push(key);
+        let ended = match supervise(worker, guard, &invocation, Role::Task, pending(), on_checkpoint, drop).await? {
+            // The command had resumed from a cursor that may have skipped keys.
+            Ended::Exited { cause: Cause::ExitCode(0), .. } if checkpoints.is_unordered && resumed.is_some() => {
+                Ended::Stopped
+            }
+            ended => ended,
+        };
         let has_moved = !checkpoints.is_unordered && checkpoints.last.as_deref() != resumed;
         drop(checkpoints);
         Ok((ended, has_moved))
@@ -69,6 +69,7 @@ pub(super) async fn supervise(
     role: Role,
     stop: impl Future<Output = ()>,
     mut on_checkpoint: impl FnMut(Vec<u8>),
+    on_delay: impl Fn(String),
 ) -> io::Result<Ended> {
     let mut control = Control::new(worker, guard);
     let mut supervisor = Supervisor::start(&worker.client, shard_supervisor::SUPERVISE, worker.policy(role), |_| {})?;
@@ -92,6 +93,7 @@ pub(super) async fn supervise(
                 Some(Event::NotStarted { message, is_permanent: true }) => break Ok(Ended::NotStarted(message)),
                 Some(Event::NotStarted { message, .. }) => break Err(io::Error::other(message)),
                 Some(Event::Notice(text)) => worker.notice(&guard.lease().shard, &text),
+                Some(Event::Delayed(reason)) => on_delay(reason),
                 Some(Event::Ended { exit: Exit { cause, expired, daemons }, last_line }) => {
                     adopt_daemons(&daemons);
                     break Ok(match control.interruption() {

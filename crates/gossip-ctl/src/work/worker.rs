@@ -47,7 +47,7 @@ impl Worker {
     }
 
     pub(super) fn policy(&self, role: Role) -> Policy {
-        Policy { role, grace: Some(self.args.grace) }
+        Policy { role, children: self.args.children, grace: Some(self.args.grace) }
     }
 
     /// `kind` says what the run is instead of a job.

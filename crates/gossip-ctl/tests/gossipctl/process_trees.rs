@@ -6,7 +6,7 @@ use std::io::Write;
 
 use nix::sys::signal::{Signal, kill};
 
-use super::fixture::{runs, signal, until};
+use super::fixture::{expect_exit, runs, signal, until};
 use case::{Case, MODES, Mode, SCRIPT, for_each};
 
 /// The ways in which a script starts the file `program`.
@@ -166,6 +166,69 @@ fn a_flag_makes_a_lock_wait_for_an_idle_child() {
     for_each(&[Mode::Lock], &[("idle", "(sleep 15; echo whole > state) &")], |case| {
         assert_eq!(case.start("--wait-for-children").exit_code(), Some(0));
         assert_eq!(case.file("state"), "whole\n");
+    });
+}
+
+#[test]
+fn a_flag_stops_a_child_that_still_works() {
+    let script = "while sleep 0.1; do date > alive; done & echo $! >> pid";
+    for_each(&[Mode::Pool, Mode::Lock], &[("heartbeat", script)], |case| {
+        let mut gossipctl = case.start("--children stop");
+        let child = case.pid("pid");
+        until("the child has ended", || !runs(child));
+        assert!(case.mode == Mode::Pool || gossipctl.exit_code() == Some(0));
+    });
+}
+
+#[test]
+fn a_flag_leaves_a_child_running_without_the_lease() {
+    let script = "if [ -e pid ]; then echo again > state; else sleep 600 &> /dev/null & echo $! > pid; fi";
+    for_each(&[Mode::Pool, Mode::Lock], &[("daemon", script)], |case| {
+        let mut gossipctl = case.start("--children leave");
+        let child = case.pid("pid");
+        if case.mode == Mode::Pool {
+            case.wait_for("state", "again");
+            signal(&gossipctl.0, Signal::SIGTERM);
+        }
+        let code = gossipctl.exit_code();
+        assert!(runs(child));
+        kill(child, Signal::SIGKILL).unwrap();
+        assert!(case.mode == Mode::Pool || code == Some(0));
+        assert!(!case.is_leased());
+    });
+}
+
+#[test]
+fn the_children_of_an_interrupted_command_are_never_left() {
+    for_each(&[Mode::Pool, Mode::Lock], &[("handled", "trap 'exit 0' TERM; sh program & wait")], |case| {
+        case.write("program", STUBBORN);
+        let mut gossipctl = case.start("--children leave --grace 500ms");
+        let child = case.pid("pid");
+        signal(&gossipctl.0, Signal::SIGTERM);
+        gossipctl.exit_code();
+        assert!(!runs(child));
+    });
+}
+
+#[test]
+fn work_that_is_marked_done_cannot_give_up_its_children() {
+    for_each(&[Mode::Job, Mode::Shard], &[("plain", "true")], |case| {
+        assert_eq!(case.start("--children stop").exit_code(), Some(254));
+        assert!(case.file("log").contains("needs a pool"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_item_is_reported_while_a_child_delays_its_restart() {
+    let script = "[ -e pid ] && exit; (sleep 25; echo late > state; exec sleep 600) & echo $! > pid";
+    for_each(&[Mode::Pool], &[("idle", script)], |case| {
+        let _gossipctl = case.start("--children wait");
+        let failed = || expect_exit(0, case.shell("gossipctl run failed r").output()).0;
+        case.wait_for("state", "late");
+        until("the item is reported", || failed().contains("delays the restart"));
+        kill(case.pid("pid"), Signal::SIGKILL).unwrap();
+        until("the report is withdrawn", || !failed().contains("delays the restart"));
     });
 }
 

@@ -10,7 +10,7 @@ use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_s
 use nix::unistd::{Pid, dup, getpgrp};
 use serde::{Deserialize, Serialize};
 
-use crate::args::Lock;
+use crate::args::{Children, Lock};
 use crate::work::messages::Event;
 use crate::work::process_tree::{Policy, ProcessTree, Role};
 use crate::work::supervisor::{Supervisor, apply_settings};
@@ -37,7 +37,8 @@ pub(super) fn start(client: &Client, args: &Lock, fence: u64) -> io::Result<(Sup
     let stdin = dup(io::stdin())?;
     let group = if signals::has_terminal() { getpgrp().as_raw() } else { 0 };
     let settings = serde_json::to_string(&Settings { stdin: stdin.as_raw_fd(), group })?;
-    let policy = Policy { role: Role::Lock { waits_without_limit: args.wait_for_children }, grace: args.grace };
+    let children = if args.wait_for_children { Some(Children::Wait) } else { args.children };
+    let policy = Policy { role: Role::Lock, children, grace: args.grace };
     let supervisor = Supervisor::start(client, SUPERVISE, policy, |command| {
         command.arg(settings);
         command.env("GOSSIP_LOCK", &args.name).env("GOSSIP_FENCE", fence.to_string());

@@ -58,6 +58,10 @@ impl Process {
         self.foreground == self.group
     }
 
+    pub(super) fn is_alive(&self) -> bool {
+        self.state != 'Z'
+    }
+
     pub(super) fn is_stopped(&self) -> bool {
         self.state == 'T'
     }
@@ -72,7 +76,7 @@ impl Process {
 
     /// Whether it runs, and we have no right to signal it.
     pub(in crate::work) fn is_unkillable(&self) -> bool {
-        self.state != 'Z' && kill(self.pid, None) == Err(Errno::EPERM)
+        self.is_alive() && kill(self.pid, None) == Err(Errno::EPERM)
     }
 
     /// Whether it has detached on purpose: it has left our session, and cannot add to the command's output. A zombie does not
@@ -82,7 +86,7 @@ impl Process {
         let shares_stdout =
             || stdout(self.pid).is_some_and(|file| file != Path::new("/dev/null") && stdout(Pid::this()) == Some(file));
         let has_left = Process::read(Pid::this()).is_some_and(|this| this.session != self.session);
-        self.state != 'Z' && has_left && !shares_stdout()
+        self.is_alive() && has_left && !shares_stdout()
     }
 }
 
