@@ -10,6 +10,7 @@
    [gossip-rs.db :as db]
    [gossip-rs.error :as error]
    [gossip-rs.options :as options]
+   [gossip-rs.os :as os]
    [gossip-rs.plan :as plan]
    [gossip-rs.remote :as remote]
    [gossip-rs.report :as report]
@@ -20,7 +21,8 @@
    [gossip-rs.verify :as verify]
    [jepsen.cli :as cli]
    [jepsen.core :as jepsen]
-   [jepsen.store :as store]))
+   [jepsen.store :as store]
+   [jepsen.util :as util]))
 
 (alter-var-root #'store/base-dir
                 (constantly (containers/store-folder (System/getenv "GOSSIP_CLUSTER"))))
@@ -75,7 +77,8 @@
   [test]
   (with-redefs [jepsen/log-test-start! #(info "Results are in" (str (store/path %)))
                 jepsen/log-results     identity]
-    (jepsen/run! test)))
+    (util/with-shutdown-hook (os/abort! test)
+      (jepsen/run! test))))
 
 (defn- run-plan!
   "Returns the verdict."

@@ -45,7 +45,7 @@
   "Merges the command line's options with a plan from `gossip-rs.verify/plan`.
   Workloads and nemeses get the result, and it is stored with the run."
   [options plan]
-  (-> (merge (dissoc options :plans) plan)
+  (-> (merge (dissoc options :plans :argv) plan)
       (dissoc :nemesis :seed :concurrency)
       (assoc :name (str (:workload plan) "-" (:nemesis plan))
              :nemesis-name (:nemesis plan)
@@ -68,12 +68,12 @@
         faults   (nemesis/package opts)
         client   (client/client opts (:handlers workload))]
     (merge tests/noop-test
-           opts
+           (dissoc opts :password)
            {:concurrency (:threads workload)
             :scan?       (contains? (:handlers workload) :plant)
             :logging     (logging opts)
-            :remote      (remote/ssh (:addresses opts))
-            :os          os/os
+            :remote      (remote/ssh (:addresses opts) (:password opts))
+            :os          (os/os)
             :db          (db/db (concat (:hooks faults) (:hooks workload)))
             :client      ((:wrap-client faults) client)
             :nemesis     (:nemesis faults)

@@ -17,8 +17,10 @@
    [gossip-rs.certs :as certs]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.cluster :as cluster]
+   [gossip-rs.containers :as containers]
    [gossip-rs.disk :as disk]
    [gossip-rs.node :as node]
+   [gossip-rs.remote :as remote]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
    [jepsen.control.util :as cu]
@@ -179,13 +181,13 @@
 
 (defn- install!
   [test node]
+  (supervisor/install!)
   (let [version (node/install! (:bin test) "gossip-worker")]
     (when (= node (first (:nodes test)))
       (spit (store/path! test "build.txt") (str version "\n"))))
   (some-> (:old-bin test) (node/install! "old/gossip-worker"))
   (doseq [[file name] (certs/files test node)]
     (c/su (c/upload file (node/path name))))
-  (supervisor/install!)
   (disk/install! test))
 
 (def ^:private data-archive "data.tar.gz")
@@ -221,12 +223,13 @@
     (db/start! this test node)
     (cluster/await-serving! test [node] 30))
 
-  ;; Also runs before the setup, to clean up after an interrupted run.
+  ;; Also runs before the setup, to clean up after a run that was killed.
   (teardown! [this test node]
     (supervisor/stop! "")
     (db/kill! this test node)
     (run! #(% test node) (keep :teardown-node hooks))
-    (node/sh "rm -rf " node/dir))
+    (node/sh "rm -rf " node/dir " " remote/upload-dir " "
+             (when-not (containers/container node) node/cache-dir)))
 
   db/Kill
   (start! [_ test node]

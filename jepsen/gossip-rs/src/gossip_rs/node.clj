@@ -33,7 +33,7 @@
   [& command]
   (= "yes" (sh (c/escape command) " >/dev/null 2>&1 && echo yes || true")))
 
-(def ^:private cache-dir
+(def cache-dir
   "Keeps the last upload of each program, because uploads take most of the setup."
   "/var/cache/gossip-jepsen")
 

@@ -250,7 +250,7 @@
             (table "Nemeses:" (concat (nemesis-rows)
                                       (for [name (custom/names)]
                                         [name (custom/description name)])))
-            "A run flushes the nodes' iptables rules, and removes their /opt/gossip."])
+            "A run adds /opt/gossip and an iptables chain to the nodes, and removes them again."])
          [(if (= "shrink" command)
             (str "Exit codes: 1 a failing run was found, 0 the run passed three times,"
                  " 2 neither, 254 bad arguments, 255 crash.")

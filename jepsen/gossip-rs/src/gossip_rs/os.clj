@@ -1,10 +1,23 @@
 (ns gossip-rs.os
-  "Reserves the nodes for one run at a time. It installs nothing on them."
+  "Reserves the nodes for one run at a time. It checks that they are usable, and
+  cleans up after Ctrl-C. It installs nothing on them."
   (:require
+   [clojure.string :as str]
+   [clojure.tools.logging :refer [warn]]
+   [gossip-rs.client.connection :as connection]
    [gossip-rs.error :as error]
    [gossip-rs.node :as node]
+   [gossip-rs.part.quiet :as quiet]
+   [gossip-rs.remote :as remote]
+   [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
-   [jepsen.os :as os]))
+   [jepsen.core :as jepsen]
+   [jepsen.db :as db]
+   [jepsen.os :as os]
+   [jepsen.store :as store])
+  (:import
+   (java.io IOException)
+   (java.net ConnectException InetSocketAddress Socket)))
 
 (def ^:private lock-script
   "Locks the parent of `node/dir`, which exists before a run and is never removed.
@@ -14,12 +27,114 @@
        "flock -w 3 9 || { echo busy; exit; }; "
        "setsid tail -s 0.2 --pid=\"$1\" -f /dev/null >/dev/null 2>&1 </dev/null &"))
 
-(def os
-  (reify os/OS
-    (setup! [_ _ node]
-      ;; The login shell's parent is the SSH server's process for this connection.
-      (when (= "busy" (c/exec :bash :-c lock-script :bash (c/lit "$PPID")))
-        (error/usage-error! "another run is using " node
-                             ". Wait for it to end, or stop it")))
+(defn- refuse!
+  "Ends the run if there is a `problem`."
+  [node problem & advice]
+  (when-not (str/blank? problem)
+    (apply error/usage-error! node ": " (str/replace problem #"\s+" " ") advice)))
 
-    (teardown! [_ _ _])))
+(defn- lock!
+  [node]
+  ;; The login shell's parent is the SSH server's process for this connection.
+  (when (= "busy" (c/exec :bash :-c lock-script :bash (c/lit "$PPID")))
+    (error/usage-error! "another run is using " node ". Wait for it to end, or stop it")))
+
+(defn- require-root-and-tools!
+  [node]
+  (let [{:keys [exit err]} (c/su (c/ssh* (c/wrap-sudo {:cmd "true"})))]
+    (when-not (= 0 exit)
+      (refuse! node (str "sudo failed: " (last (str/split-lines err)))
+               ". Check --username and --password")))
+  (refuse! node
+           (node/sh "for tool in iptables pgrep ss start-stop-daemon; do "
+                    "hash $tool || echo $tool; done")
+           " must be installed"))
+
+(defn- require-no-other-installation!
+  [node]
+  (refuse! node
+           (node/sh "pgrep -ax gossip-worker | grep -v -e ' " node/dir "/' -e defunct"
+                    " | cut -d' ' -f2; "
+                    "[ -e " (node/path supervisor/program) " ] || "
+                    "find " node/dir " -mindepth 1 -print -quit || true")
+           " does not belong to a test run, which would stop or delete it"))
+
+(def ^:private connect-timeout-s 5)
+
+(defn- blocked?
+  "Nothing listens yet, so an open port refuses the connection."
+  [^String address]
+  (with-open [socket (Socket.)]
+    (try
+      (.connect socket
+                (InetSocketAddress. address (int connection/port))
+                (* 1000 connect-timeout-s))
+      false
+      (catch IOException e
+        (not (instance? ConnectException e))))))
+
+(defn- require-ports!
+  [test node]
+  (let [peers (map (partial connection/address test) (remove #{node} (:nodes test)))]
+    (refuse! node
+             (node/sh "for port in " connection/port " "
+                      (when (:quiet-phase test) quiet/metrics-port) "; do "
+                      "[ -z \"$(ss -Hltn sport = $port)\" ] || echo port $port; done")
+             " is in use")
+    (when (blocked? (connection/address test node))
+      (refuse! node "the control machine cannot reach port " connection/port))
+    (refuse! node
+             (node/sh "for peer in " (str/join " " peers) "; do { "
+                      "LC_ALL=C timeout " connect-timeout-s " bash -c "
+                      "\": </dev/tcp/$peer/" connection/port " && echo open\" 2>&1"
+                      " | grep -qE 'refused|open' || echo $peer; } & done; wait")
+             " cannot be reached on port " connection/port)))
+
+;; `reserved` is an atom with the nodes that this run may change.
+(defrecord OS [reserved]
+  os/OS
+  (setup! [_ test node]
+    (require-root-and-tools! node)
+    (lock! node)
+    (require-no-other-installation! node)
+    (jepsen/synchronize test)
+    (swap! reserved conj node)
+    ;; The servers and partitions of a killed run would fail the check of the ports.
+    (db/teardown! (:db test) test node)
+    (jepsen/synchronize test)
+    (require-ports! test node))
+
+  (teardown! [_ _ node]
+    (swap! reserved disj node)))
+
+(defn os
+  []
+  (->OS (atom #{})))
+
+(defn- clean-up-node!
+  [test node]
+  (try
+    (c/on node
+          (try
+            (doseq [[file name] (db/log-files (:db test) test node)
+                    :when       (node/succeeds? :test :-e file)]
+              (c/download file (.getCanonicalPath (store/path! test node name))))
+            (finally
+              (db/teardown! (:db test) test node))))
+    (catch Exception e
+      (warn "cleaning up" node "failed:" (remote/error-message e)))))
+
+(defn abort!
+  "A shutdown hook: saves the logs, tears the nodes down, and halts the JVM. The
+  run's threads are still running, so it first blocks their commands."
+  [test]
+  (when (and (seq @(:reserved (:os test))) (not (:leave-db-running? test)))
+    (warn "Interrupted; cleaning up the nodes")
+    (try
+      (remote/take-over!
+        #(c/with-remote (:remote test)
+           (c/with-ssh (:ssh test)
+             (dorun (pmap (partial clean-up-node! test) @(:reserved (:os test)))))))
+      (finally
+        ;; Jepsen's own hook is blocked too. The code is that of SIGINT.
+        (.halt (Runtime/getRuntime) 130)))))

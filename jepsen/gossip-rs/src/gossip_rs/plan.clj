@@ -14,8 +14,6 @@
 
 ;; Nodes
 
-(def ^:private ssh-wait-s 60)
-
 (defn- default-nodes
   "The largest cluster among those of n1 to n5 that have an address."
   []
@@ -47,11 +45,13 @@
                :addresses (zipmap nodes (map containers/address nodes))))))
 
 (defn- await-nodes!
-  "A run never continues with fewer nodes than were asked for."
+  "A run never continues with fewer nodes than were asked for. Only containers
+  may still be starting."
   [nodes]
-  (when-let [missing (seq (containers/await-ssh nodes ssh-wait-s))]
-    (usage-error! "no SSH on " (str/join ", " missing) " within " ssh-wait-s
-                  " s. docker/up starts the containers, and --nodes selects fewer")))
+  (let [seconds (if (some containers/container nodes) 60 3)]
+    (when-let [missing (seq (containers/await-ssh nodes seconds))]
+      (usage-error! "no SSH on " (str/join ", " missing) " within " seconds
+                    " s. docker/up starts the containers, and --nodes selects fewer"))))
 
 (defn- with-jepsen-options
   [{:keys [nodes concurrency ssh-private-key], :as options}]
@@ -61,8 +61,10 @@
                               containers/key-file)]
     (assoc options
            :concurrency (cond-> (parse-long number) per-node (* (count nodes)))
+           ;; A function, so that printing the options does not reveal it.
+           :password (constantly (:password options))
            :ssh (-> options
-                    (select-keys [:username :password :strict-host-key-checking])
+                    (select-keys [:username :strict-host-key-checking])
                     (assoc :private-key-path (or ssh-private-key container-key)))
            :leave-db-running? (:leave-db-running options)
            :logging-json? (:logging-json options))))

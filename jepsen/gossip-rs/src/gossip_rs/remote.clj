@@ -9,8 +9,12 @@
    [gossip-rs.error :as error]
    [jepsen.control.core :as core]
    [jepsen.control.retry :as retry]
+   [jepsen.control.scp :as scp]
    [jepsen.control.sshj :as sshj]
-   [jepsen.util :as util]))
+   [jepsen.util :as util])
+  (:import
+   (java.util.concurrent.locks ReentrantReadWriteLock)
+   (net.schmizz.sshj.userauth UserAuthException)))
 
 (def ^:private default-timeouts
   "In milliseconds. Each further attempt to connect gets that much more time."
@@ -23,9 +27,31 @@
   (let [line (str/replace (str text) #"\s+" " ")]
     (subs line 0 (min 200 (count line)))))
 
+(def ^:private ^ReentrantReadWriteLock calls-lock
+  (ReentrantReadWriteLock. true))
+
+(def ^:dynamic ^:private *took-over?* false)
+
+(defn take-over!
+  "Waits for the calls in progress, blocks all others forever, and calls `f`."
+  [f]
+  (.lock (.writeLock calls-lock))
+  (binding [*took-over?* true]
+    (f)))
+
+(defn- unless-blocked
+  [f]
+  (if *took-over?*
+    (f)
+    (let [lock (doto (.readLock calls-lock) .lock)]
+      (try
+        (f)
+        (finally
+          (.unlock lock))))))
+
 (defn- with-timeout
   [host ms description f]
-  (let [result (util/timeout ms ::timed-out (f))]
+  (let [result (unless-blocked #(util/timeout ms ::timed-out (f)))]
     (if (= ::timed-out result)
       (throw (error/brief (str host " did not respond within " ms " ms: " (abbreviate description))
                           {:type ::timeout, :node host}))
@@ -43,7 +69,8 @@
         (not (instance? Throwable result))
         result
 
-        (< attempt connect-attempts)
+        (and (< attempt connect-attempts)
+             (not-any? #(instance? UserAuthException %) (error/causes result)))
         (do (Thread/sleep 200)
             (recur (inc attempt)))
 
@@ -83,9 +110,40 @@
   [remote timeouts addresses]
   (retry/remote (->TimeoutRemote remote timeouts addresses nil)))
 
+(defn- sudo-needs-password?
+  [session]
+  (not= 0 (:exit (core/execute! session {} {:cmd "sudo -k -n true"}))))
+
+;; Jepsen's :sudo-password would be stored with the test and printed in exceptions,
+;; and its uploads omit it. `password` is a function that returns the password.
+(defrecord PasswordRemote [remote password needed?]
+  core/Remote
+  (connect [this spec]
+    (let [session (-> (core/connect remote (assoc spec :password (password)))
+                      (update :conn-spec dissoc :password))]
+      ;; If sudo did not read the password, the command would.
+      (assoc this :remote session, :needed? (sudo-needs-password? session))))
+
+  (disconnect! [_]
+    (core/disconnect! remote))
+
+  (execute! [_ context {:keys [cmd in], :as action}]
+    (if (and needed? (str/starts-with? cmd "sudo -k -S "))
+      (-> (core/execute! remote context (assoc action :in (str (password) "\n" in)))
+          (assoc :in in))
+      (core/execute! remote context action))))
+
+(def upload-dir
+  "Replaces the folder for uploads in progress that all Jepsen suites share."
+  "/tmp/gossip-jepsen-uploads")
+
+(alter-var-root #'scp/tmp-dir (constantly upload-dir))
+
 (defn ssh
-  [addresses]
-  (with-timeouts (:remote (sshj/remote)) default-timeouts addresses))
+  [addresses password]
+  (-> (:remote (sshj/remote))
+      (update :cmd-remote ->PasswordRemote password nil)
+      (with-timeouts default-timeouts addresses)))
 
 (defn error-message
   "An exception's message in one line. Jepsen's own contain the whole command."

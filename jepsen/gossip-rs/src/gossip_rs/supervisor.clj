@@ -6,10 +6,12 @@
    [gossip-rs.node :as node]
    [jepsen.control :as c]))
 
-(def ^:private program "gossip-restart")
+(def program "gossip-restart")
 
 (defn install!
   []
+  ;; `gossip-rs.os` recognizes a run's folder by this file.
+  (node/sh "install -D /dev/null " (node/path program))
   (node/install-script! program))
 
 (defn start!

@@ -6,6 +6,7 @@
    [clojure.test :refer [are deftest is]]
    [gossip-rs.cli :as cli]
    [gossip-rs.containers :as containers]
+   [gossip-rs.core :as core]
    [gossip-rs.custom :as custom]
    [gossip-rs.fixtures :as fixtures]
    [gossip-rs.main :as main]
@@ -142,7 +143,7 @@
     (is (map? (prepare "test")))))
 
 (deftest a-run-never-uses-fewer-nodes-than-exist
-  (is (re-find #"^no SSH on n3, n5 within 60 s" (prepare "test" :without-ssh ["n3" "n5"])))
+  (is (re-find #"^no SSH on n3, n5 within \d+ s" (prepare "test" :without-ssh ["n3" "n5"])))
   (is (map? (prepare "test --nodes 3" :without-ssh ["n5"]))))
 
 (deftest the-help-lists-workloads-and-nemeses
@@ -212,3 +213,8 @@
              (is (= code (cli/execute! "test" (prepare "test --nemesis none"))))
              (is (.renameTo (.getCanonicalFile (io/file % "store/current")) moved))
              (is (= code (cli/execute! "analyze" {:test (str moved)})))))))))
+
+(deftest the-test-map-does-not-reveal-the-password
+  (let [options (assoc (prepare "test --password swordfish") :argv ["--password" "swordfish"])
+        test    (core/gossip-test (core/settings options (first (:plans options))))]
+    (is (not (str/includes? (pr-str (store/serializable-test test) (:remote test)) "swordfish")))))

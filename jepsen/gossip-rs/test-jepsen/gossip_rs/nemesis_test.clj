@@ -69,8 +69,9 @@
         respond (fn [command]
                   (when (str/includes? command "pkill -TERM")
                     (reset! up? false))
-                  (when @up?
-                    (running command)))
+                  (cond
+                    (re-find #"echo \S+pid" command) (if @up? 1 2)
+                    @up?                             (running command)))
         [step]  (:schedule (verify/plan {:nodes nodes, :nemesis "rolling-restart"}))]
     (with-nodes {} respond
       (fn [test commands]
@@ -173,7 +174,7 @@
   (with-nodes {} running
     (fn [test commands]
       (c/with-node test "n1" (db/teardown! (:db test) test "n1"))
-      (doseq [part ["iptables -w -F" "tc qdisc del" "pkill -KILL -x gossip-worker"
+      (doseq [part ["iptables -w -X GOSSIP-JEPSEN" "tc qdisc del" "pkill -KILL -x gossip-worker"
                     "kill -KILL \\$pid"]]
         (testing part
           (is (some #(str/includes? (str/replace % #"\\+" "\\\\") part) @commands))))
@@ -187,3 +188,13 @@
       (with-nodes {} (fn [_] @pid)
         (fn [test _]
           (is (= reason (first (:error (invoke test :custom step))))))))))
+
+(deftest the-teardown-resets-only-a-kernel-clock-that-a-run-has-set
+  (doseq [marked? [true false]]
+    (with-nodes {} #(condp re-find %
+                      #"test -e \S+kernel-clock" (when marked? "yes")
+                      #"read -r up"              "1.0"
+                      (running %))
+      (fn [test commands]
+        (c/with-node test "n1" (db/teardown! (:db test) test "n1"))
+        (is (= marked? (str/includes? (str @commands) "date -s")))))))

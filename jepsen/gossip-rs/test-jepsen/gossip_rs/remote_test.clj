@@ -66,3 +66,23 @@
                                          :cmd  "c"
                                          :err  "\nno such file\n"}))))
   (is (= "other" (remote/error-message (ex-info "other" {})))))
+
+(defrecord SudoRemote [exit input conn-spec]
+  core/Remote
+  (connect [this spec]
+    (assoc this :conn-spec spec))
+
+  (execute! [_ _ action]
+    (reset! input (:in action))
+    (assoc action :exit exit)))
+
+(deftest only-a-sudo-that-asks-gets-the-password
+  (doseq [[exit user expected] [[1 "root" "secret\ndata"] [0 "root" "data"] [1 nil "data"]]
+          :let [input   (atom nil)
+                session (-> (->SudoRemote exit input nil)
+                            (remote/->PasswordRemote (constantly "secret") nil)
+                            (core/connect {}))
+                action  (core/wrap-sudo {:sudo user} {:cmd "cat", :in "data"})
+                result  (core/execute! session {} action)]]
+    (is (= expected @input))
+    (is (not (str/includes? (pr-str result (:conn-spec (:remote session))) "secret")))))

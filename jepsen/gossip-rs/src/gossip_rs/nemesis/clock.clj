@@ -27,6 +27,10 @@
 (def ^:private hook-file (node/path "clock"))
 (def ^:private faketime-file (node/path "faketime"))
 
+(def ^:private kernel-marker
+  "Exists once a run sets the kernel's clock, so that the next run can reset it."
+  (node/path "kernel-clock"))
+
 (def ^:private no-skew
   {:wall-ms 0, :rate-ppm 1000000})
 
@@ -98,7 +102,8 @@
         hook   (str "wall_offset_ms=" (if (= :hook method) wall-ms 0) "\\n"
                     "rate=" (decimal rate-ppm 6) "\\n")]
     (node/sh (case method
-               :kernel   (str "date -s " (kernel-time (+ (boot-time-ms) wall-ms)))
+               :kernel   (str "touch " kernel-marker " && date -s "
+                              (kernel-time (+ (boot-time-ms) wall-ms)))
                :faketime (write-atomically faketime-file offset)
                :hook     "true")
              " && "
@@ -136,10 +141,11 @@
 
 (defn- teardown-node!
   "A process that is killed leaves libfaketime's shared memory behind."
-  [clocks test node]
-  (when (= :kernel (:method (@clocks node)))
-    (reset-node! clocks test node))
-  (node/sh "rm -f /dev/shm/faketime_shm_* /dev/shm/sem.faketime_sem_*"))
+  [_ _]
+  (when (node/succeeds? :test :-e kernel-marker)
+    (set-clocks! :kernel no-skew))
+  (node/sh "for file in /dev/shm/{faketime_shm,sem.faketime_sem}_*; do "
+           "grep -qs '^State:.[^ZX]' \"/proc/${file##*_}/status\" || rm -f \"$file\"; done"))
 
 ;; Steps
 
@@ -207,5 +213,5 @@
     {:nemesis       (->ClockNemesis clocks)
      :setup-node    (partial setup-node! clocks)
      :heal-node     (partial reset-node! clocks)
-     :teardown-node (partial teardown-node! clocks)
+     :teardown-node teardown-node!
      :perf          #{(faults/plot-style :skew "#C5A0E9")}}))

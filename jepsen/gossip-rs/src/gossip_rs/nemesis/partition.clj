@@ -45,6 +45,20 @@
 
 ;; iptables
 
+(def ^:private chain
+  "Our own chain. It comes first in INPUT, because a firewall's rules would accept
+  the packets of established connections."
+  "GOSSIP-JEPSEN")
+
+(def ^:private add-chain
+  (str "if iptables -w -N " chain " 2>/dev/null; then iptables -w -I INPUT -j " chain "; fi"))
+
+(def ^:private remove-chain
+  "Also lists its rules."
+  (str "if iptables -w -vnxL " chain " 2>/dev/null; then "
+       "iptables -w -D INPUT -j " chain "; "
+       "iptables -w -F " chain " && iptables -w -X " chain " || exit; fi; "))
+
 (defn filter-rule
   "The iptables rule for packets from an address.
 
@@ -52,7 +66,7 @@
   rule matches only the connections that the sender opened, which carry all of
   its messages."
   [address kind one-way?]
-  (concat ["-w" "-A" "INPUT" "-s" address]
+  (concat ["-w" "-A" chain "-s" address]
           (cond
             one-way?       ["-p" "tcp" "--dport" (str connection/port)]
             (= :tear kind) ["-p" "tcp"])
@@ -73,6 +87,7 @@
                  :let      [one-way? (not-any? #{[to from]} cut)
                             address  (connection/address test from)]]
              (c/escape (cons :iptables (filter-rule address kind one-way?))))
+           (cons add-chain)
            (str/join " && ")
            node/sh))))
 
@@ -123,10 +138,10 @@
        (reduce +)))
 
 (defn- clear-node!
-  "Removes all rules from the current node. Returns how many packets they matched."
+  "Removes our rules from the current node. Returns how many packets they matched."
   [_ _]
   (packet-count
-    (node/sh "iptables -w -L INPUT -vnx && iptables -w -F || exit; "
+    (node/sh remove-chain
              "for dev in $(tc qdisc 2>/dev/null"
              " | grep -oP 'prio " qdisc " dev \\K\\S+'); do "
              "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))

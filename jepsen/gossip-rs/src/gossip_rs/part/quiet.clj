@@ -11,7 +11,7 @@
    [jepsen.generator :as gen]
    [jepsen.store :as store]))
 
-(def ^:private metrics-port 7001)
+(def metrics-port 7001)
 
 (def ^:private own-clients
   "The suite's connections to a node, in addition to one for each thread."
