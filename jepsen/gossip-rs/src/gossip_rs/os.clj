@@ -48,7 +48,8 @@
   (refuse! node
            (node/sh "for tool in iptables pgrep ss start-stop-daemon; do "
                     "hash $tool || echo $tool; done")
-           " must be installed"))
+           " must be installed")
+  (node/sh "iptables -w -S INPUT"))
 
 (defn- require-no-other-installation!
   [node]

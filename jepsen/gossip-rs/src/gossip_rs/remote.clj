@@ -77,7 +77,7 @@
         :else
         (throw (error/brief
                  (str "no SSH connection to " username "@" host
-                      " in " attempt " attempts: "
+                      (when (< 1 attempt) (str " in " attempt " attempts")) ": "
                       (if (= ::timeout (:type (ex-data result)))
                         "timed out"
                         (abbreviate (ex-message (util/ex-root-cause result)))))
@@ -159,7 +159,7 @@
                (str/replace (abbreviate cmd) #"^sudo .*? bash -c \"cd [^;]*; *" ""))
            " (exit " exit ")")
 
-      (or (ex-message e) (str e)))))
+      (first (str/split-lines (or (ex-message e) (str e)))))))
 
 (defn connection-error?
   "Whether an exception is a failure of SSH, which says nothing about the service.

@@ -65,7 +65,7 @@
                                          :exit 2
                                          :cmd  "c"
                                          :err  "\nno such file\n"}))))
-  (is (= "other" (remote/error-message (ex-info "other" {})))))
+  (is (= "other" (remote/error-message (ex-info "other\nmore" {})))))
 
 (defrecord SudoRemote [exit input conn-spec]
   core/Remote
