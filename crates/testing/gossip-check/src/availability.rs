@@ -24,6 +24,11 @@ impl Outage {
     pub fn length(&self) -> i64 {
         self.to.saturating_sub(self.from)
     }
+
+    /// The part that lies in a window. It ends before its start if there is none.
+    pub(crate) fn within(&self, window: &majority::Window<'_>) -> Outage {
+        Outage { from: self.from.max(window.from), to: self.to.min(window.to) }
+    }
 }
 
 /// How the cluster recovered from one fault of its nodes.

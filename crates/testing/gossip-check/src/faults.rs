@@ -158,6 +158,13 @@ pub fn stops(f: &str, effects: &[Effect]) -> bool {
     Fault::ALL.iter().any(|fault| fault.stop() == f && fault.has(effects))
 }
 
+/// The stop op, for faults whose effect is only known when they stop.
+pub(crate) fn confirming_stop(f: &str) -> Option<&'static str> {
+    let counted =
+        [Effect::CutsLinks, Effect::DisruptsClients, Effect::SlowsSyncs, Effect::NarrowsLinks, Effect::HoldsExchange];
+    Fault::started_by(f).filter(|fault| fault.has(&counted)).map(Fault::stop)
+}
+
 pub(crate) fn is_custom(op: &Op) -> bool {
     op.f == Fault::Custom.start()
 }

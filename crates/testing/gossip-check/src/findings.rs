@@ -95,6 +95,9 @@ pub struct Findings {
     pub broken: Vec<Broken>,
     /// Descriptions of the cases that could not be decided.
     pub unsure: Vec<String>,
+    /// The invariant that an undecided response may violate.
+    pub suspected: Option<&'static str>,
+    pub rollbacks: Vec<Rollback>,
     /// The number of responses checked.
     pub count: u64,
     /// The number of calls that could have violated each invariant.
@@ -132,6 +135,15 @@ impl Findings {
             note: (!self.unsure.is_empty()).then(|| format!("{undecided_reason}: {}", self.unsure.join("; "))),
         }
     }
+}
+
+/// The log went back. Responses from both sides of that point contradict each other, although each may be correct.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rollback {
+    /// When the first of the lost writes was sent, in nanoseconds on the recorder's clock.
+    pub since: i64,
+    /// The violation that names the lost entries.
+    pub loss: Broken,
 }
 
 /// A response that contradicts the model.

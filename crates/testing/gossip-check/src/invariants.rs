@@ -7,6 +7,7 @@ pub(crate) mod a3;
 pub(crate) mod a4;
 pub(crate) mod a5;
 pub(crate) mod coverage;
+pub(crate) mod errors;
 mod g1;
 pub(crate) mod g2;
 mod jobs;
@@ -48,6 +49,8 @@ pub enum Invariant {
     A4,
     /// The leader stays while there is no fault. Checked only if the nodes promise that.
     A5,
+    /// Every error of a call has a cause. Reported only if one has none.
+    Errors,
     /// The planned faults took effect.
     Faults,
     /// Run and shard names in the history are unambiguous. Reported only on failure.
@@ -80,6 +83,7 @@ impl Invariant {
             Self::A3 => "A3",
             Self::A4 => "A4",
             Self::A5 => "A5",
+            Self::Errors => "E",
             Self::Faults => "F",
             Self::Names => "N",
             Self::Workload => "W",
@@ -104,6 +108,7 @@ impl Invariant {
             Self::A3 => "Waits and watches",
             Self::A4 => "Readiness",
             Self::A5 => "Stable leader",
+            Self::Errors => "Errors have a cause",
             Self::Faults => "Faults took effect",
             Self::Names => "Unambiguous names",
             Self::Workload => "Checks of the workload",

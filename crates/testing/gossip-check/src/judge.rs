@@ -2,31 +2,34 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::path::Path;
 
 use crate::availability::Availability;
 use crate::facts::Facts;
 use crate::facts::healing::{self, Healing};
 use crate::findings::Tally;
-use crate::history::{self, FileError, HistoryError, Op};
+use crate::history::{HistoryError, Op};
+use crate::injected::observed_faults;
 use crate::invariants::{Invariant, coverage, g2, s9};
+use crate::progress::Progress;
 use crate::replay::replay;
 use crate::search::Partitions;
 use crate::wgl::Limits;
 
 mod availability;
 mod checkers;
-mod diagnostics;
+mod damaged;
 mod gossip;
 mod reason;
+mod rule;
 mod starvation;
 #[cfg(test)]
 mod tests;
 
-pub use crate::findings::{Broken, Findings, Linearizability, Validity, Violation};
+pub use crate::findings::{Broken, Findings, Linearizability, Rollback, Validity, Violation};
 pub use crate::invariants::coverage::RequiredEvent;
 pub use checkers::Checker;
-pub use diagnostics::Diagnostics;
+pub use damaged::{check_file, judge_recording};
+pub use rule::{Diagnostics, Doubt};
 pub use starvation::Starvation;
 
 /// The result for one invariant.
@@ -39,9 +42,23 @@ pub struct Check {
     pub count: u64,
     /// Whether an unknown result makes the run's verdict unknown.
     pub required: bool,
+    /// What an unknown result means.
+    pub doubt: Doubt,
     pub violations: Vec<Violation>,
     /// A remark for the report, such as a part that was not checked.
     pub note: Option<String>,
+}
+
+impl Check {
+    /// Keeps the check, and with it the run, from passing.
+    fn add_doubt(&mut self, doubt: Doubt, note: String) {
+        self.validity = self.validity.max(Validity::Unknown);
+        self.required = true;
+        if doubt >= self.doubt {
+            self.doubt = doubt;
+            self.note = Some(note);
+        }
+    }
 }
 
 /// Options for checking a history. The default checks all invariants and linearizability, requires none, and reads the
@@ -66,6 +83,8 @@ pub struct Options {
     pub availability_of: Option<Vec<String>>,
     /// Whether the nodes promise invariant A5. If it is also required, a large write must cross narrow links.
     pub stable_leader: bool,
+    /// Whether each error without a log position needs a cause. See [`Invariant::Errors`].
+    pub checks_errors: bool,
     /// When the machine delayed a thread for long enough to cause an election, in nanoseconds.
     pub delays: Vec<RangeInclusive<i64>>,
     /// The periods in which the machine was starved of CPU. A deadline that was missed because of that is reported as unknown.
@@ -90,6 +109,7 @@ impl Default for Options {
             forbid_false_deaths: false,
             availability_of: None,
             stable_leader: false,
+            checks_errors: true,
             delays: Vec::new(),
             starvation: Starvation::default(),
             limits: Limits::default(),
@@ -121,6 +141,10 @@ pub struct Verdict {
     pub checkers: Vec<Checker>,
     /// If nothing could be checked, the reason.
     pub reason: Option<String>,
+    /// The places at which the log went back. Each is also a violation of S8.
+    pub rollbacks: Vec<Rollback>,
+    /// Why only a part of the history could be checked.
+    pub error: Option<String>,
     /// Set by [`Verdict::with_diagnostics`].
     pub diagnostics: Diagnostics,
 }
@@ -130,16 +154,11 @@ impl Verdict {
         self.checks.iter().find(|c| c.id == id)
     }
 
-    /// Whether any check has a result or is required.
-    fn has_verdict(&self) -> bool {
-        self.checks.iter().any(|c| c.validity != Validity::Unknown || c.required)
-    }
-
-    /// Whether a check or the search explains why the verdict is unknown.
-    fn explains_unknown(&self) -> bool {
+    /// Whether any check or the search has a result, or a reason to have none.
+    fn has_result(&self) -> bool {
         let search = self.linearizability.as_ref();
-        self.checks.iter().any(|c| c.required && c.validity == Validity::Unknown)
-            || search.is_some_and(|l| l.validity == Validity::Unknown && l.note.is_some())
+        self.checks.iter().any(|check| check.validity != Validity::Unknown || check.required)
+            || search.is_some_and(|found| found.validity != Validity::Unknown || found.note.is_some())
     }
 
     /// Every violation, with its invariant's id. Linearizability violations come last, with the id `L`.
@@ -152,17 +171,6 @@ impl Verdict {
     pub fn anomalies(&self) -> usize {
         let found = self.violations().count() + self.diagnostics.system.len();
         found.max(usize::from(self.validity == Validity::False))
-    }
-
-    /// Merges the linearizability result into the verdict. An empty result leaves the validity as it is.
-    #[must_use]
-    pub fn with_linearizability(mut self, found: Linearizability) -> Self {
-        if found.count > 0 || found.validity == Validity::False || found.note.is_some() {
-            let before = self.has_verdict().then_some(self.validity);
-            self.validity = Validity::merge(before.into_iter().chain([found.validity]));
-        }
-        self.linearizability = Some(found);
-        self
     }
 }
 
@@ -184,18 +192,26 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
     let is_searched = replayed.is_none();
     let (found, checker, undecided_reason) = match replayed {
-        Some(found) => (found, "replay", "undecided because of unanswered calls"),
+        Some(found) => (with_search(found, &facts, options.limits), "replay", "undecided because of unanswered calls"),
         None => (Partitions::of(&facts)?.search(options.limits), "wgl", "gave up"),
     };
     let mut checks: Vec<Check> = Vec::new();
+    let mut progress = Progress::start("invariants checked", Some(options.invariants.len()));
     for &id in &options.invariants {
+        progress.update(checks.len());
         let mut tally = id.check(&facts);
         tally.count += found.counts.get(id.id()).copied().unwrap_or(0);
         tally.violations.extend(found.violations(id.id()));
         let mut check = finish(id, tally, options.required.contains(&id), note(id, &facts));
         if id == Invariant::S6 {
-            check = limit_after_failed_heal(check, &facts);
+            // The tier reports why a heal op failed.
+            if let Some(note) = healing::left_out(facts.ops, &facts.healing) {
+                check.add_doubt(Doubt::TooLittleEvidence, format!("left out: {note}"));
+            }
             check = options.starvation.excuse(check, Starvation::RECOVERY_NS);
+        }
+        if found.suspected == Some(id.id()) {
+            check.add_doubt(Doubt::Unexplained, "a response may violate it: see Linearizability".to_owned());
         }
         if id == Invariant::G1 {
             check = options.starvation.excuse(check, Starvation::CONVERGENCE_NS);
@@ -205,43 +221,55 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     if let Some(healthy) = options.gossip_bound_ns {
         checks.push(gossip::check(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
     }
-    let (availability, of_availability) = availability::check(&facts, options)?;
+    let (availability, of_availability) = availability::check(&facts, options, !is_searched)?;
     checks.extend(of_availability);
-    if !options.must_happen.is_empty() {
-        let (tally, missing) = coverage::check(&facts, &options.must_happen);
-        let mut check = finish(Invariant::Faults, tally, true, None);
-        if !missing.is_empty() {
-            check.validity = Validity::Unknown;
-            check.note = Some(missing.join("; "));
-        }
-        checks.push(check);
+    if !options.must_happen.is_empty() || options.availability_of.is_some() {
+        checks.push(of_faults(&facts, &options.must_happen));
     }
     if is_searched && !facts.left_out.is_empty() {
         let note = format!("left out: {}", facts.left_out.join("; "));
         checks.push(finish(Invariant::Names, Tally::default(), true, Some(note)));
     }
-    let counted = checks.iter().filter(|c| c.validity != Validity::Unknown || c.required);
-    let validity = Validity::merge(counted.map(|c| c.validity));
-    let rates_are_sane = facts.rates_are_sane;
-    let diagnostics = Diagnostics::default();
-    let checkers = Vec::new();
-    let scan = s9::halves(&facts).map(|half| finish(Invariant::S9, half, false, None));
     let mut verdict = Verdict {
-        validity,
+        validity: Validity::Unknown,
         checks,
-        scan,
+        scan: s9::halves(&facts).map(|half| finish(Invariant::S9, half, false, None)),
         availability,
-        rates_are_sane,
-        linearizability: None,
-        checkers,
+        rates_are_sane: facts.rates_are_sane,
+        linearizability: Some(found.linearizability(checker, undecided_reason)),
+        checkers: Vec::new(),
         reason: None,
-        diagnostics,
+        rollbacks: found.rollbacks,
+        error: None,
+        diagnostics: Diagnostics::default(),
     };
-    verdict = verdict.with_linearizability(found.linearizability(checker, undecided_reason));
-    if verdict.validity == Validity::Unknown && !verdict.explains_unknown() {
+    if !verdict.has_result() {
         verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
     }
+    verdict.decide();
     Ok(verdict)
+}
+
+/// Lets the search try what the replay could not decide. It checks less than the replay, so only its violations count.
+fn with_search(mut found: Findings, facts: &Facts<'_>, limits: Limits) -> Findings {
+    if !found.unsure.is_empty()
+        && let Ok(parts) = Partitions::of(facts)
+    {
+        found.broken.extend(parts.search(limits).broken);
+    }
+    found
+}
+
+/// Counts the faults whose effect was observed, and names the required events that are missing.
+fn of_faults(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> Check {
+    let count = observed_faults(facts.ops);
+    let note = (count == 0).then(|| "no fault was observed".to_owned());
+    let mut check = finish(Invariant::Faults, Tally { count, violations: Vec::new() }, count > 0, note);
+    let missing = coverage::missing(facts, wanted);
+    if !missing.is_empty() {
+        check.add_doubt(Doubt::TooLittleEvidence, missing.join("; "));
+    }
+    check
 }
 
 /// Whether a history, which may still grow, contains each of these events.
@@ -250,53 +278,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
 ///
 /// The history is ill-formed.
 pub fn has_events(ops: &[Op], wanted: &[RequiredEvent]) -> Result<bool, HistoryError> {
-    let (_, missing) = coverage::check(&Facts::new(ops, None)?, wanted);
-    Ok(missing.is_empty())
-}
-
-/// Reads and checks a history file from any test tier. A truncated history is checked up to its end, and is never
-/// reported as valid.
-///
-/// # Errors
-///
-/// The file is missing or is not a history.
-pub fn check_file(path: &Path, options: &Options) -> Result<(Vec<Op>, Verdict), FileError> {
-    let recording = match history::load(path) {
-        Ok(recording) => recording,
-        Err(damage) => return violation_before(path, options, damage),
-    };
-    let harness = recording.warning().into_iter().collect();
-    let options = Options { truncated: options.truncated || recording.truncated.is_some(), ..options.clone() };
-    let ops = recording.ops;
-    let verdict = judge(&ops, &options).map_err(|error| {
-        let source = HistoryError { line: line_of(path, &error), ..error };
-        FileError::History { path: path.to_owned(), source }
-    })?;
-    Ok((ops, verdict.with_diagnostics(Diagnostics { harness, ..Diagnostics::default() })))
-}
-
-/// Corruption in the middle of a file must not mask an earlier violation. If there is no such violation, the file is rejected.
-fn violation_before(path: &Path, options: &Options, damage: FileError) -> Result<(Vec<Op>, Verdict), FileError> {
-    let Ok(ops) = history::open(path) else { return Err(damage) };
-    let ops: Vec<Op> = ops.map_while(Result::ok).collect();
-    match judge(&ops, &Options { truncated: true, ..options.clone() }) {
-        Ok(verdict) if verdict.validity == Validity::False => {
-            let harness = vec![format!("only the ops before the corruption were checked: {damage}")];
-            Ok((ops, verdict.with_diagnostics(Diagnostics { harness, ..Diagnostics::default() })))
-        }
-        _ => Err(damage),
-    }
-}
-
-/// The line number of the op that caused an error. It rereads the file, so that ops need not store their lines.
-fn line_of(path: &Path, error: &HistoryError) -> u64 {
-    let Some((index, mut ops)) = error.index.zip(history::open(path).ok()) else { return error.line };
-    while let Some(Ok(op)) = ops.next() {
-        if op.index == index {
-            return ops.op_line();
-        }
-    }
-    error.line
+    Ok(coverage::missing(&Facts::new(ops, None)?, wanted).is_empty())
 }
 
 fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> Check {
@@ -306,20 +288,8 @@ fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> 
         (true, _) => Validity::True,
     };
     let count = tally.count.max(tally.violations.len() as u64);
-    Check { id, name: id.title(), validity, count, required, violations: tally.violations, note }
-}
-
-/// If the heal op failed, the progress check may be reported as unknown or invalid, but never as valid.
-fn limit_after_failed_heal(check: Check, facts: &Facts<'_>) -> Check {
-    match healing::left_out(facts.ops, &facts.healing) {
-        None => check,
-        Some(note) => Check {
-            validity: check.validity.max(Validity::Unknown),
-            required: true,
-            note: Some(format!("left out: {note}")),
-            ..check
-        },
-    }
+    let doubt = Doubt::TooLittleEvidence;
+    Check { id, name: id.title(), validity, count, required, doubt, violations: tally.violations, note }
 }
 
 fn note(id: Invariant, facts: &Facts<'_>) -> Option<String> {

@@ -2,54 +2,34 @@
 //!
 //! The calls are sorted by log index. If that order is consistent with real time, and the [`service`](crate::service) model
 //! reproduces every response and rejection in one pass, the order is a linearization. A passing verdict is therefore sound even
-//! if the service misreports its positions. A run's first wrong response determines the violated invariant, and the run's later
-//! calls are skipped.
+//! if the service misreports its positions.
+//!
+//! If a response differs from the model's, unanswered calls may be the reason. The history then fails if `refutation` shows that
+//! they cannot be, passes if `witness` finds those that took effect, and is undecided otherwise. A run's first wrong response
+//! determines the violated invariant, and the run's later calls are skipped.
 
 mod events;
 mod hints;
-mod lost;
+mod order;
 mod play;
+mod possible;
 mod refused;
+mod refutation;
 mod unanswered;
-mod uncertainty;
+mod witness;
 
+use std::collections::{BTreeMap, HashMap};
+
+use self::events::{Event, Kind};
+use crate::evidence::Evidence;
 use crate::facts::is_of_service;
-use crate::findings::{Broken, Findings, Validity};
+use crate::findings::Findings;
 use crate::history::{Call, HistoryError, Op, calls};
-use crate::service::{Mismatch, Missing};
-use lost::Excluded;
-use play::Replayer;
-
-/// The limits for all replays of one history. It is replayed again only if a guess about an unanswered call was contradicted.
-const MAX_REPLAYS: usize = 200;
-const MAX_TRIALS: usize = 10 * lost::TRIALS;
-
-struct Found<'a> {
-    calls: &'a [Call<'a>],
-    broken: Vec<Broken>,
-}
-
-impl Found<'_> {
-    /// Adds a response that contradicts a call which is `earlier` in the log.
-    fn add_conflict(&mut self, Mismatch { id, what }: Mismatch, earlier: Option<usize>, offending: usize) {
-        let mut broken = Broken::new(id, what, [&self.calls[offending]]);
-        // The offending op must stay the last. If the earlier call's response arrived after it, its invocation stands for it.
-        let ops = earlier
-            .into_iter()
-            .flat_map(|call| self.calls[call].completion.into_iter().chain([self.calls[call].invoke]));
-        let before = ops.map(|op| op.index).find(|index| *index < broken.ops[0]);
-        broken.ops.splice(..0, before);
-        self.broken.push(broken);
-    }
-
-    fn add(&mut self, Mismatch { id, what: message }: Mismatch, calls: impl IntoIterator<Item = usize>) {
-        self.broken.push(Broken::new(id, message, calls.into_iter().map(|call| &self.calls[call])));
-    }
-}
+use crate::service::{Id, Missing};
 
 /// Checks that responses have the required keys. The service always sends them, so a missing one indicates a bug in the
 /// recorder.
-fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
+pub(crate) fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
     let Some(op) = call.completion.filter(|op| events::place(op, "index").is_some()) else { return Ok(()) };
     let keys: &[&str] = match call.f() {
         "acquire" | "claim" => &["shard", "fence", "granted", "deadline"],
@@ -79,26 +59,47 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
         return Ok(None);
     }
     calls.iter().try_for_each(check_answer_keys)?;
-    let events = events::events(&calls);
-    let mut found = Found { calls: &calls, broken: Vec::new() };
-    events::order(&events, &calls, rates_are_sane, &mut found);
-    refused::check(&calls, &mut found);
-    let unanswered = unanswered::by_run(&calls, &events)?;
-    let mut excluded = Excluded::default();
-    let (mut first, mut trials) = (None, 0);
-    for _ in 0..MAX_REPLAYS {
-        let mut play = Replayer::new(&calls, &excluded);
-        let unsure = play.all(&events, &unanswered, &mut found)?;
-        let Replayer { evidence, trials_used, wrong_guess, .. } = play;
-        let broken = std::mem::take(&mut found.broken);
-        let findings = Findings { broken, unsure, count: events.len() as u64, counts: evidence.counts };
-        if findings.validity() != Validity::Unknown {
-            return Ok(Some(findings));
-        }
-        first.get_or_insert(findings);
-        trials += trials_used;
-        let Some(guess) = wrong_guess.filter(|_| trials < MAX_TRIALS) else { break };
-        excluded.add(guess);
+    let events = events::events(&calls)?;
+    let logs = unanswered::by_run(&calls, &events)?;
+    let mut found = Findings { count: events.len() as u64, ..Findings::default() };
+    found.broken = order::check(&events, rates_are_sane);
+    if !found.broken.is_empty() {
+        found.rollbacks = order::rollbacks(&events);
+        found.broken.splice(..0, found.rollbacks.iter().map(|rollback| rollback.loss.clone()));
     }
-    Ok(first)
+    refused::check(&calls, &mut found.broken);
+    let mut stopped = HashMap::new();
+    if !witness::needs_no_guess(&events) {
+        let refutation = refutation::refute(&events, &logs);
+        found.broken.extend(refutation.broken);
+        if !found.broken.is_empty() {
+            stopped = refutation.stopped;
+        } else if let Some((event, why)) = witness::find_unexplained(&events, &logs) {
+            found.unsure.push(format!(
+                "{} from entry {} on ({}: {})",
+                event.run,
+                event.index,
+                event.call.f(),
+                why.what
+            ));
+            found.suspected = Some(why.id);
+        }
+    }
+    found.counts = count_evidence(&events, &stopped);
+    Ok(Some(found))
+}
+
+/// Counts the events that could have violated each invariant, up to the position at which the check of their run stopped.
+fn count_evidence(events: &[Event<'_>], stopped: &HashMap<Id, usize>) -> BTreeMap<&'static str, u64> {
+    let mut evidence = Evidence::default();
+    for (at, event) in events.iter().enumerate() {
+        match event.kind {
+            _ if stopped.get(&event.run).is_some_and(|last| *last < at) => {}
+            _ if event.is_repetition() => evidence.add_repetition(),
+            // The same call has an event for the run's shards.
+            Kind::Status => {}
+            _ => evidence.add(event.call),
+        }
+    }
+    evidence.counts
 }

@@ -3,7 +3,6 @@
 mod availability;
 mod edn;
 mod failures;
-mod faults;
 mod html;
 mod properties;
 pub mod stderr;
@@ -14,23 +13,25 @@ mod trace;
 #[cfg(test)]
 mod tests;
 
+pub use crate::injected::{Overlap, had_load_during_a_fault, injected_faults, overlap, substitutes};
 pub use edn::results_edn;
-pub use faults::{Overlap, had_load_during_a_fault, injected_faults, overlap, substitutes};
 pub use html::{NodeLog, html};
 pub use properties::{MAIN_PROPERTIES, failed_properties, passed_checks};
 pub use text::text;
 pub use trace::{Trace, failing_trace};
 
 /// The run's settings, which the history does not contain.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RunInfo {
     /// `JEPSEN REPORT`, or `MAELSTROM REPORT` for a Maelstrom run.
     pub title: String,
+    /// How the nodes were run, if that is known.
+    pub tier: Option<String>,
     pub workload: String,
     pub nemesis: String,
     /// Names of the nodes.
     pub nodes: Vec<String>,
-    /// The duration of the load, in seconds.
+    /// The length of the history, in seconds.
     pub duration_s: f64,
     /// Client threads.
     pub concurrency: usize,
@@ -48,9 +49,9 @@ pub struct RunInfo {
 }
 
 impl RunInfo {
-    /// The build and the folder with their labels, as far as they are known.
+    /// The tier, the build and the folder with their labels, as far as they are known.
     fn origin(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let labelled = [("Build", &self.build), ("Folder", &self.folder)];
+        let labelled = [("Tier", &self.tier), ("Build", &self.build), ("Folder", &self.folder)];
         labelled.into_iter().filter_map(|(label, value)| Some((label, value.clone()?)))
     }
 }

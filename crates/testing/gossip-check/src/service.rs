@@ -15,6 +15,7 @@ mod run;
 mod shape;
 mod shard;
 mod size;
+mod trial;
 
 pub use check::{Checked, Mismatch, Response, same, wrong};
 pub use encoding::{Missing, record};
@@ -43,6 +44,8 @@ pub struct Service {
     quotas: QuotaTable,
     has_level_4: bool,
     is_disk_low: bool,
+    /// How to undo each change. `None` until [`Service::mark`] is called.
+    journal: Option<Vec<trial::Undo>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -64,15 +67,6 @@ pub struct Logged<'a> {
     pub claimed: Option<&'a str>,
     /// Whether claims rotate through the shards. If set, the model predicts which shard a claim gets.
     pub rotates_claims: Option<bool>,
-}
-
-/// The state needed to undo an entry.
-#[derive(Clone, Debug)]
-pub enum UndoState {
-    /// The target or granted shard, and the number of the next child.
-    Shard(Id, Shard, u64),
-    /// The whole run, if there was one.
-    Run(Option<Box<Run>>),
 }
 
 impl Service {
@@ -112,36 +106,6 @@ impl Service {
     pub fn shards(&self) -> impl Iterator<Item = ([&Id; 3], &Shard)> {
         self.runs()
             .flat_map(|([tenant, run], of)| of.shards.iter().map(move |(name, shard)| ([tenant, run, name], shard)))
-    }
-
-    /// Saves the state that an entry is about to change.
-    pub fn before(&self, logged: &Logged<'_>) -> UndoState {
-        let run = self.run(&logged.request.tenant, &logged.request.run);
-        let named = logged.request.mutation.shard().map(|shard| &shard[..]).or(logged.claimed);
-        match run.zip(named).and_then(|(run, named)| Some((run, run.shards.get_key_value(named)?))) {
-            Some((run, (name, shard))) => UndoState::Shard(name.clone(), shard.clone(), run.children()),
-            None => UndoState::Run(run.cloned().map(Box::new)),
-        }
-    }
-
-    /// Undoes the last entry, unless it was a deletion.
-    pub fn undo(&mut self, logged: &Logged<'_>, before: UndoState) {
-        let Some(tenant) = self.tenants.get_mut(&logged.request.tenant) else { return };
-        let run = tenant.runs.remove(&logged.request.run);
-        let after = run.as_ref().map_or(0, |run| run.shards.len() as u64);
-        let run = match (before, run) {
-            (UndoState::Run(run), _) => run.map(|run| *run),
-            (UndoState::Shard(name, shard, children), Some(mut run)) => {
-                run.undo(&logged.request.op_id, name, shard, children);
-                Some(run)
-            }
-            (UndoState::Shard(..), None) => None,
-        };
-        tenant.shards -= after;
-        if let Some(run) = run {
-            tenant.shards += run.shards.len() as u64;
-            tenant.runs.insert(logged.request.run.clone(), run);
-        }
     }
 
     /// The outcome that the mutation must have.
@@ -202,11 +166,13 @@ impl Service {
         let request = logged.request;
         let entry = self.entry(logged);
         let before = self.stored(&request.tenant);
+        self.record_entry(logged);
         let tenant = self.tenants.entry(request.tenant.clone()).or_default();
         if let Some(created) = Run::created_by(&request.mutation, self.has_level_4) {
             tenant.runs.entry(request.run.clone()).or_insert(created);
         }
         let answer = tenant.execute(&entry, request);
+        self.record_evictions();
         if let Some(before) = before {
             self.drop_responses(&request.tenant, before);
         }
@@ -217,7 +183,7 @@ impl Service {
         self.tenants.get(tenant)?.runs.get(run)
     }
 
-    pub fn run_mut(&mut self, tenant: &str, run: &str) -> Option<&mut Run> {
+    pub(crate) fn run_mut(&mut self, tenant: &str, run: &str) -> Option<&mut Run> {
         self.tenants.get_mut(tenant)?.runs.get_mut(run)
     }
 }

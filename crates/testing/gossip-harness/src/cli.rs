@@ -67,7 +67,7 @@ pub enum Command {
     },
     /// Run the whole matrix of workloads and nemeses, or a part of it
     TestAll(AllArgs),
-    /// Check a stored run again and rewrite its reports
+    /// Check a stored local or Jepsen run again, and rewrite its reports
     Analyze {
         /// For example store/latest
         #[arg(default_value = "store/latest")]
@@ -239,6 +239,7 @@ fn check(file: &Path, gossip_bound: Option<u32>) -> u8 {
             let span = ops.last().map_or(0, |op| op.time).saturating_sub(ops.first().map_or(0, |op| op.time));
             let info = RunInfo {
                 title: "JEPSEN REPORT".into(),
+                tier: None,
                 workload: file.display().to_string(),
                 nemesis: "as recorded".into(),
                 nodes: Vec::new(),

@@ -12,7 +12,7 @@ mod watchdog;
 mod wiring;
 
 pub use gossip_programs::Port;
-pub use local::{Cluster, Node, NodeEnded, Plan};
+pub use local::{Cluster, Node, NodeEnded, NotServing, Plan};
 pub use points::Points;
 pub use process::{Environment, Process};
 pub use tuning::Tuning;

@@ -13,4 +13,4 @@ pub use cluster::{logs, machine};
 pub use faults::{hosts, power_loss, proxy, schedule};
 pub use load::{contract, gate, gossipctl, job, lock, pool, rate_limiter, scan, side_load, workload};
 pub use record::{clock, coverage, events, history_file, recorder, result, store};
-pub use run::{mutants, names, nemesis, progress, quiet, runner, spec, starvation, verdict};
+pub use run::{mutants, names, nemesis, node_load, progress, quiet, runner, spec, starvation, verdict};

@@ -3,6 +3,7 @@
 pub mod mutants;
 pub mod names;
 pub mod nemesis;
+pub mod node_load;
 pub mod progress;
 pub mod quiet;
 pub mod runner;

@@ -102,12 +102,15 @@ fn every_report_names_only_the_node_that_exited_at_startup() {
 }
 
 #[test]
-fn a_full_machine_is_not_blamed_on_the_service() {
-    let store = tempfile::tempdir().expect("a folder");
-    let output = run_with_n2("echo 'gossip-worker: No space left on device (os error 28)' >&2; exit 3", store.path());
-    assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("Harness problems") && !report.contains("Node failures"), "{report}");
+fn only_a_full_disk_that_the_harness_measures_keeps_an_exit_from_failing_the_run() {
+    let claims = "echo 'gossip-worker: No space left on device (os error 28)' >&2";
+    let fills = r#"until [ "$1" = --data ]; do shift; done; ln -s /dev/full "${2%/*}/.room""#;
+    for (script, code, heading) in [(claims, 1, "Node failures"), (fills, 2, "Unexplained:")] {
+        let store = tempfile::tempdir().expect("a folder");
+        let output = run_with_n2(&format!("{script}; exit 3"), store.path());
+        assert_eq!(output.status.code(), Some(code), "{}", stderr(&output));
+        assert!(String::from_utf8_lossy(&output.stdout).contains(heading));
+    }
 }
 
 /// When a terminal closes, both the kernel and the shell send SIGHUP.

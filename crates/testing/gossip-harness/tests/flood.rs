@@ -80,8 +80,8 @@ async fn a_correct_node_passes() {
     let node = Node::start().await;
     let flood = node.flood().await.expect("a full quota");
     node.await_shards(4).await;
-    let Diagnostics { system, harness, notes } = node.finish(flood).await;
-    assert_eq!((system, harness), (vec![], vec![]));
+    let Diagnostics { system, harness, missing_evidence, notes } = node.finish(flood).await;
+    assert_eq!((system, harness, missing_evidence), (vec![], vec![], vec![]));
     assert_has(&notes, "shards completed at the quota");
 }
 
@@ -134,10 +134,10 @@ async fn a_flood_that_did_not_run_cannot_pass() {
     let node = Node::start().await;
     node.over.send_replace(true);
     let flood = node.flood().await.expect("a full quota");
-    let Diagnostics { system, harness, .. } = node.finish(flood).await;
+    let Diagnostics { system, missing_evidence, .. } = node.finish(flood).await;
     assert_eq!(system, [""; 0]);
-    assert_has(&harness, "fewer claims or creations were rejected");
-    assert_has(&harness, "its holder completed no shard");
+    assert_has(&missing_evidence, "fewer claims or creations were rejected");
+    assert_has(&missing_evidence, "its holder completed no shard");
 }
 
 #[tokio::test]

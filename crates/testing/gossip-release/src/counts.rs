@@ -14,6 +14,8 @@ pub(crate) const COST: &str = "value";
 pub(crate) const PASSED: &str = "passed:";
 /// The prefix of one that failed.
 pub(crate) const FAILED: &str = "failed:";
+/// The number of unexplained findings.
+pub(crate) const UNEXPLAINED: &str = "unexplained";
 /// The prefix of a kind of fault that was injected.
 pub(crate) const FAULT: &str = "fault:";
 
@@ -31,6 +33,9 @@ pub(crate) fn of_run(result: &RunResult) -> String {
         entries.extend(reached.map(|(name, count)| format!("{prefix}{name} {count}")));
     }
     entries.extend(failures(&result.violated, &result.failed_properties));
+    if !result.unexplained.is_empty() {
+        entries.push(format!("{UNEXPLAINED} {}", result.unexplained.len()));
+    }
     for (name, seconds) in [(OUTAGE_MS, result.longest_outage_s), (HEALTHY_OUTAGE_MS, result.longest_healthy_outage_s)]
     {
         entries.extend(seconds.map(|seconds| format!("{name} {:.0}", seconds * 1000.0)));

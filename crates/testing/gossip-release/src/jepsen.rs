@@ -1,4 +1,4 @@
-//! Executes one Jepsen run, and repeats it while its verdict is unknown.
+//! Executes one Jepsen run, and repeats it while it has too little evidence.
 
 mod batch;
 
@@ -39,8 +39,8 @@ pub(crate) struct Outcome {
     pub(crate) notes: Vec<String>,
     /// Why each earlier attempt had no verdict.
     pub(crate) earlier: Vec<String>,
-    /// The verdict is unknown, and the run either finished or failed in the harness. Any other crash may be due to the service.
-    is_repeatable: bool,
+    /// The run ended by itself, and its result says that it only had too little evidence.
+    pub(crate) is_repeatable: bool,
 }
 
 impl Outcome {
@@ -138,9 +138,7 @@ impl Runner {
         }
         notes.retain(|note| !note.is_empty());
         let status = result.verdict.max(exit.status());
-        let has_finished = exit == Exit(Some(2)) && result.verdict == Status::Unknown;
-        let is_repeatable =
-            status == Status::Unknown && result.violated.is_empty() && (has_finished || result.retryable);
+        let is_repeatable = status == Status::Unknown && result.retryable && matches!(exit, Exit(Some(2 | 255)));
         Ok(Outcome { status, result: Some(result), notes, earlier: Vec::new(), is_repeatable })
     }
 

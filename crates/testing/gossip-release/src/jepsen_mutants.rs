@@ -65,6 +65,9 @@ pub(crate) struct Search {
     /// The checkers whose own verdict on that run was FAIL.
     #[serde(default)]
     pub(crate) failed_checkers: Vec<String>,
+    /// The checkers that had to find the bug themselves, and did not.
+    #[serde(default)]
+    silent_checkers: Vec<String>,
     /// The main properties whose row failed in that run.
     #[serde(default)]
     pub(crate) failed_properties: Vec<String>,
@@ -105,6 +108,9 @@ impl Search {
             (true, Status::Unknown) => format!("**UNKNOWN** {}", self.reason),
             (false, Status::Pass) => violated,
             (false, Status::Fail) if violated.is_empty() => "**missed**".into(),
+            (false, Status::Fail) if !self.silent_checkers.is_empty() => {
+                format!("**missed** by {} (violated: {violated})", self.silent_checkers.join(" and "))
+            }
             (false, Status::Fail) => format!("**missed** (violated: {violated})"),
             (false, Status::Unknown) => format!("**unproven**: {}", self.reason),
         }
@@ -201,12 +207,13 @@ impl Searcher {
         Ok(Next::Continue)
     }
 
-    /// Runs the control, without a bug. Tries seeds until one has a verdict.
+    /// Runs the control, without a bug. Tries another seed only after too little evidence.
     fn control(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = self.undecided(CONTROL, bug);
         for outcome in self.tries(runner, CONTROL, bug) {
+            let is_repeatable = outcome.outcome.is_repeatable;
             let status = search.note(outcome);
-            if status != Status::Unknown {
+            if !is_repeatable {
                 return Search { verdict: status, ..search };
             }
         }
@@ -218,7 +225,11 @@ impl Searcher {
         let mut search = self.undecided(&bug.label(), bug);
         let mut decided = false;
         for outcome in self.tries(runner, bug.name, bug) {
-            let is_caught = outcome.outcome.result.as_ref().is_some_and(|result| bug.is_caught_by(result));
+            let failed = outcome.outcome.result.as_ref().filter(|result| bug.is_caught_by(result));
+            if let Some(result) = failed {
+                search.silent_checkers = bug.silent_checkers(result).into_iter().map(str::to_owned).collect();
+            }
+            let is_caught = failed.is_some() && search.silent_checkers.is_empty();
             let status = search.note(outcome);
             if status == Status::Fail && is_caught {
                 return Search { verdict: Status::Pass, ..search };
@@ -237,6 +248,7 @@ impl Searcher {
             verdict: Status::Unknown,
             violated: Vec::new(),
             failed_checkers: Vec::new(),
+            silent_checkers: Vec::new(),
             failed_properties: Vec::new(),
             unknown_runs: Vec::new(),
             reason: "interrupted".into(),

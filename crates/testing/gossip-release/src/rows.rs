@@ -13,7 +13,7 @@ use crate::settings::Tier;
 /// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` marks an empty field.
 pub(crate) const FILE: &str = "rows.tsv";
 
-/// How often a run with an unknown verdict is repeated. A failure never is.
+/// How often a run with too little evidence is repeated. No other run is.
 pub(crate) const MAX_REPEATS: usize = 2;
 
 /// The note of a repeated run starts with this text, once for each earlier attempt.
@@ -144,6 +144,11 @@ impl Row {
     /// Whether the row has a verdict other than a pass.
     pub(crate) fn is_problem(&self) -> bool {
         self.verdict.status().is_some_and(|status| status != Status::Pass)
+    }
+
+    /// Whether the run saw something that no repeat may replace.
+    pub(crate) fn has_finding(&self) -> bool {
+        self.verdict.status() == Some(Status::Fail) || self.value::<u64>(counts::UNEXPLAINED).is_some()
     }
 
     /// The row as an item of a list.

@@ -7,6 +7,7 @@ use crate::facts::is_fresh;
 use crate::faults::spans::{Span, spans};
 use crate::faults::{Effect, LARGE_WRITE};
 use crate::history::{Call, Name, Op, Value, name};
+use crate::periods::Periods;
 
 /// A longer time between two probes says too little about a recovery, in nanoseconds.
 const LONGEST_GAP: i64 = 5_000_000_000;
@@ -27,6 +28,8 @@ pub(crate) struct Probe<'a> {
 
 pub(crate) struct Health<'a> {
     pub(crate) spans: Vec<Span<'a>>,
+    /// When any node had a fault that [`impairs`] it.
+    disturbed: Periods,
     /// Each node's probes, in order of invocation.
     probes: HashMap<Name<'a>, Vec<Probe<'a>>>,
     /// For the time of each acknowledgement, the highest log index acknowledged until then.
@@ -50,7 +53,9 @@ impl<'a> Health<'a> {
             *index = highest;
         }
         let large_writes = calls.iter().filter(|call| call.f() == LARGE_WRITE && !call.failed()).copied().collect();
-        Health { spans: spans(ops), probes, committed, large_writes }
+        let spans = spans(ops);
+        let disturbed = spans.iter().filter(|span| impairs(span)).map(|span| (span.from, span.to)).collect();
+        Health { spans, disturbed, probes, committed, large_writes }
     }
 
     /// The probes of the span's node that began after its end.
@@ -61,7 +66,7 @@ impl<'a> Health<'a> {
 
     /// Whether no node had a fault between these times.
     pub(crate) fn is_undisturbed(&self, from: i64, to: i64) -> bool {
-        !self.spans.iter().any(|span| impairs(span) && span.overlaps(from, to))
+        !self.disturbed.overlap(from, to)
     }
 
     /// The highest log index that was acknowledged at this time.

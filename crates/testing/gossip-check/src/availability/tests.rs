@@ -269,10 +269,8 @@ fn a_kind_of_wait_that_never_succeeds_makes_the_verdict_unknown() {
     let good = wait(History::default().acknowledged(5), "shard", (10, 20), true);
     let verdict = (0..5).fold(good, |history, _| wait(history, "change", (10, 20), false)).verdict(3, &[]);
     assert_eq!(verdict.validity, Validity::Unknown);
-    assert_eq!(
-        verdict.check(Invariant::A3).unwrap().note.as_deref(),
-        Some("waits for a change or a timeout are missing or keep failing")
-    );
+    assert_eq!(verdict.check(Invariant::A3).unwrap().note.as_deref(), Some("waits for a change keep failing"));
+    assert!(!verdict.may_be_repeated());
 }
 
 #[test]

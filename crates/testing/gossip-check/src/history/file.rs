@@ -8,14 +8,19 @@ use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 
-use super::{HistoryError, Op, Reader, read};
+use super::{Op, Reader, read};
+use crate::progress::Progress;
 
 /// The contents of a history file.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Recording {
     pub ops: Vec<Op>,
     /// Where and how the file is truncated, as happens when the recorder is killed or its disk is full.
     pub truncated: Option<String>,
+    /// Why the rest of the file could not be read.
+    pub damage: Option<String>,
+    /// `None` for a history that was recorded in memory.
+    pub path: Option<PathBuf>,
 }
 
 impl Recording {
@@ -31,24 +36,29 @@ impl Recording {
 pub enum FileError {
     #[error("cannot open {}: {source}", path.display())]
     Open { path: PathBuf, source: io::Error },
-    #[error("{}: {source}", path.display())]
-    History { path: PathBuf, source: HistoryError },
+    #[error("{0}")]
+    Damaged(String),
 }
 
-/// Reads a history, tolerating a truncated end.
+/// Reads a history up to its end, or up to the first op that is truncated or damaged.
 ///
 /// # Errors
 ///
-/// The file is missing, is not a history, or is truncated within the first op.
+/// The file cannot be opened.
 pub fn load(path: &Path) -> Result<Recording, FileError> {
-    let mut recording = Recording { ops: Vec::new(), truncated: None };
+    let mut recording = Recording { path: Some(path.to_owned()), ..Recording::default() };
+    let mut progress = Progress::start("lines read", None);
     for op in open(path)? {
+        progress.update(recording.ops.len());
         match op {
             Ok(op) => recording.ops.push(op),
             Err(error) if error.is_truncated && !recording.ops.is_empty() => {
                 recording.truncated = Some(error.to_string());
             }
-            Err(source) => return Err(FileError::History { path: path.to_owned(), source }),
+            Err(error) => {
+                recording.damage = Some(format!("{}: {error}", path.display()));
+                break;
+            }
         }
     }
     Ok(recording)

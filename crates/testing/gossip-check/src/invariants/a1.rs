@@ -11,6 +11,7 @@
 
 mod handover;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::a2;
@@ -23,9 +24,10 @@ use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::seconds;
+use crate::periods::Periods;
 
 /// All times are in nanoseconds.
-const BOUND: i64 = 3_000_000_000;
+pub(super) const BOUND: i64 = 3_000_000_000;
 /// How long a client waits for one node.
 pub(super) const CLIENT_TIMEOUT: i64 = 1_000_000_000;
 /// A client that sends its next write within this time of a failure is still sending.
@@ -46,16 +48,18 @@ pub(crate) fn check(
 ) -> Tally {
     let windows = windows(facts, nodes, health);
     let mut tally = Tally::default();
-    for outage in writes.outages() {
-        let mut during = windows.iter().filter(|window| window.from <= outage.to && outage.from < window.to).peekable();
-        if during.peek().is_some() {
-            let is_long = outage.length() > BOUND;
-            tally.add(during.filter(|_| is_long).find_map(|window| {
-                let part = Outage { from: outage.from.max(window.from), to: outage.to.min(window.to) };
-                let bound = bound(health, &window.majority, part) + stall(part.from, part.to);
-                violation(facts, &window.majority, part, writes, bound)
-            }));
+    let healthy: Periods = windows.iter().map(|window| (window.from, window.to.saturating_sub(1))).collect();
+    for outage in writes.outages().into_iter().filter(|outage| healthy.overlap(outage.from, outage.to)) {
+        if outage.length() <= BOUND {
+            tally.add(None);
+            continue;
         }
+        let mut during = windows.iter().filter(|window| window.from <= outage.to && outage.from < window.to);
+        tally.add(during.find_map(|window| {
+            let part = outage.within(window);
+            let bound = bound(health, &window.majority, part) + stall(part.from, part.to);
+            violation(facts, &window.majority, part, writes, bound)
+        }));
     }
     handover::check(facts, nodes.len(), (writes, health), stall, &mut tally);
     tally
@@ -68,10 +72,17 @@ pub(crate) fn longest_healthy_outage(
     (writes, health): (&Writes<'_, '_>, &Health<'_>),
 ) -> Option<Outage> {
     let windows = windows(facts, nodes, health);
-    let parts = writes.outages().into_iter().flat_map(|outage| {
-        windows.iter().map(move |window| Outage { from: outage.from.max(window.from), to: outage.to.min(window.to) })
-    });
-    parts.filter(|part| part.from <= part.to).max_by_key(Outage::length)
+    let mut outages = writes.outages();
+    outages.sort_by_key(|outage| Reverse(outage.length()));
+    let mut longest: Option<Outage> = None;
+    for outage in outages {
+        if longest.is_some_and(|longest| outage.length() <= longest.length()) {
+            break;
+        }
+        let parts = windows.iter().map(|window| outage.within(window)).filter(|part| part.from <= part.to);
+        longest = parts.chain(longest).max_by_key(Outage::length);
+    }
+    longest
 }
 
 /// The periods in which a healthy majority has recovered from its faults, and clients can reach the leader.
@@ -132,6 +143,9 @@ fn violation(
     writes: &Writes<'_, '_>,
     bound: i64,
 ) -> Option<Violation> {
+    if part.length() <= bound {
+        return None;
+    }
     let pending: Vec<&Attempt<'_, '_>> =
         writes.attempts.iter().filter(|attempt| attempt.from < part.to && part.from < attempt.to).collect();
     if sending_time(&pending, part.from, part.to) <= bound {

@@ -29,17 +29,25 @@ const EARLIER_COMMITS: i64 = 2;
 /// A kind was not tested if this many of its waits show nothing: all of them, or consecutive ones without a fault.
 const MAX_TRIES: usize = 5;
 
-/// Returns the tally, and the kinds of wait that a history with waits has not tested. `stall` returns for how long the machine stalled
-/// between two times.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    pub(crate) tally: Tally,
+    /// The kinds of wait that a history with waits has not tested.
+    pub(crate) untested: Vec<&'static str>,
+    /// The kinds that kept failing while there was no fault.
+    pub(crate) failing: Vec<&'static str>,
+}
+
+/// `stall` returns for how long the machine stalled between two times.
 pub(crate) fn check(
     facts: &Facts<'_>,
     nodes: &[String],
     health: &Health<'_>,
     stall: &dyn Fn(i64, i64) -> i64,
-) -> (Tally, Vec<&'static str>) {
+) -> Outcome {
     let windows = a1::windows(facts, nodes, health);
     let all: Vec<&Call<'_>> = facts.calls.iter().filter(|call| call.f() == "wait").collect();
-    let (mut tally, mut untested) = (Tally::default(), Vec::new());
+    let mut outcome = Outcome::default();
     for (kind, complaint) in KINDS {
         let is_of_kind = |call: &&Call<'_>| call.input("for").and_then(Value::name) == Some(kind);
         let waits: Vec<&Call<'_>> = all.iter().copied().filter(is_of_kind).collect();
@@ -53,10 +61,11 @@ pub(crate) fn check(
                 early if kind == "timeout" && happened && early > EARLY => {
                     Some(format!("a queued call was refused {} before its stated wait had ended", seconds(early)))
                 }
+                _ if delay.length() <= a1::BOUND => None,
                 _ => windows.iter().find_map(|window| lateness(complaint, delay, window, health, &allowance)),
             });
             if happened || message.is_some() {
-                tally.add(message.map(|message| facts.violation(message, [wait.end()])));
+                outcome.tally.add(message.map(|message| facts.violation(message, [wait.end()])));
                 (has_result, in_a_row) = (true, 0);
             } else if health.is_undisturbed(wait.time().saturating_sub(a2::BOUND), wait.end_time().unwrap_or(i64::MAX))
             {
@@ -65,11 +74,13 @@ pub(crate) fn check(
             }
         }
         let tries = if waits.is_empty() && kind != FAILOVER { all.len() } else { waits.len() };
-        if most_in_a_row >= MAX_TRIES || (!has_result && tries >= MAX_TRIES) {
-            untested.push(kind);
+        if most_in_a_row >= MAX_TRIES {
+            outcome.failing.push(kind);
+        } else if !has_result && tries >= MAX_TRIES {
+            outcome.untested.push(kind);
         }
     }
-    (tally, untested)
+    outcome
 }
 
 /// The violation, if the part of the delay that lies in this window exceeds the bound.
@@ -80,8 +91,7 @@ fn lateness(
     health: &Health<'_>,
     allowance: &dyn Fn(i64, i64) -> i64,
 ) -> Option<String> {
-    let part = Outage { from: delay.from.max(window.from), to: delay.to.min(window.to) };
-    let part = Some(part).filter(|part| part.from < part.to)?;
+    let part = Some(delay.within(window)).filter(|part| part.from < part.to)?;
     let disks = health.disk_time(&window.majority, EARLIER_COMMITS * a1::COMMIT_SYNCS, part.from, part.to);
     let bound = a1::bound(health, &window.majority, part) + disks + allowance(part.from, part.to);
     (part.length() > bound).then(|| {

@@ -13,6 +13,7 @@ use crate::faults::spans::Span;
 use crate::faults::{Effect, HEAL, stops};
 use crate::findings::Tally;
 use crate::history::{Op, Process, Value, name, seconds};
+use crate::periods::Periods;
 
 /// All times are in nanoseconds.
 const BOUND: i64 = 3_000_000_000;
@@ -28,6 +29,11 @@ pub(crate) fn check(
 ) -> Tally {
     let mut tally = Tally::default();
     let faults: Vec<(&Span<'_>, i64)> = health.spans.iter().map(|span| (span, repair_start(facts.ops, span))).collect();
+    let buffers = |span: &Span<'_>| span.has(&[Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks]);
+    let ending: Periods =
+        faults.iter().filter(|(span, _)| buffers(span)).map(|(span, repair)| (span.to.min(*repair), span.to)).collect();
+    let mut upcoming = faults.iter().filter(|(span, _)| halts(span)).peekable();
+    let mut halting = Vec::new();
     let majorities = majorities(nodes);
     for report in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
         let is_ready = report.output("ready") == Some(&Value::Bool(true));
@@ -37,18 +43,15 @@ pub(crate) fn check(
         let (asked, answered) = (report.time(), report.end_time().unwrap_or(i64::MAX));
         let margin = MARGIN + stall(asked.saturating_sub(2 * MARGIN), answered.saturating_add(2 * MARGIN));
         let (before, after) = (asked.saturating_sub(margin), answered.saturating_add(margin));
-        let is_ending = |(span, repair): &(&Span<'_>, i64)| {
-            span.has(&[Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks])
-                && *repair <= after
-                && before <= span.to
-        };
-        if faults.iter().any(is_ending) {
+        if ending.overlap(before, after) {
             continue;
         }
         let bound = BOUND + stall(asked.saturating_sub(2 * BOUND), answered);
         let since = asked.saturating_sub(bound);
         let needed = health.committed(since);
-        let halted = faults.iter().filter(|(span, repair)| halts(span) && span.op.time <= since && after < *repair);
+        halting.extend(std::iter::from_fn(|| upcoming.next_if(|(span, _)| span.from <= asked)));
+        halting.retain(|(_, repair): &&(&Span<'_>, i64)| asked < *repair);
+        let halted = halting.iter().filter(|(span, repair)| span.op.time <= since && after < *repair);
         let halted: BTreeSet<&str> = halted.filter_map(|(span, _)| span.node.as_deref()).collect();
         let problem = if applied < needed {
             Some(format!("it has applied only entry {applied}, and entry {needed} was acknowledged"))

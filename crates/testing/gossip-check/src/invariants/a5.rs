@@ -14,6 +14,7 @@ use crate::faults::Fault;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::{Call, Name, name, seconds};
+use crate::periods::Periods;
 
 /// How long after a fault's end it may still cause an election. All times are in nanoseconds.
 const SETTLING: i64 = a2::BOUND;
@@ -41,7 +42,8 @@ struct Report<'f, 'a> {
 }
 
 pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclusive<i64>]) -> Outcome {
-    let unsettled: Vec<_> = health.spans.iter().filter_map(|span| unsettled_by(span, health)).collect();
+    let delays: Periods = delays.iter().cloned().map(RangeInclusive::into_inner).collect();
+    let unsettled: Periods = health.spans.iter().filter_map(|span| unsettled_by(span, health)).collect();
     let transfer_ends = long_transfer_ends(health);
     let mut outcome = Outcome::default();
     let mut previous: HashMap<Name<'_>, Report<'_, '_>> = HashMap::new();
@@ -57,7 +59,7 @@ pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclu
         if any_between(&unsettled, from, to) {
             continue;
         }
-        if is_new_term && any_between(delays, from.saturating_sub(AFTER_DELAY), to) {
+        if is_new_term && any_between(&delays, from.saturating_sub(AFTER_DELAY), to) {
             outcome.excused += 1;
         } else if is_new_term {
             outcome.tally.add(Some(violation(facts, health, earlier, report)));
@@ -69,16 +71,16 @@ pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclu
     outcome
 }
 
-fn any_between(periods: &[RangeInclusive<i64>], from: i64, to: i64) -> bool {
-    periods.iter().any(|period| *period.start() <= to.saturating_add(RECORDING) && from <= *period.end())
+fn any_between(periods: &Periods, from: i64, to: i64) -> bool {
+    periods.overlap(from, to.saturating_add(RECORDING))
 }
 
 /// The period in which this fault can explain an election.
-fn unsettled_by(span: &Span<'_>, health: &Health<'_>) -> Option<RangeInclusive<i64>> {
+fn unsettled_by(span: &Span<'_>, health: &Health<'_>) -> Option<(i64, i64)> {
     let affects_nodes = impairs(span) || span.fault == Fault::Custom;
     // A sync that is in progress outlasts the fault.
     let end = health.votes_from(span).saturating_add(span.sync_delay().unwrap_or(0));
-    (affects_nodes && span.link_rate().is_none()).then(|| span.from..=end.saturating_add(SETTLING))
+    (affects_nodes && span.link_rate().is_none()).then(|| (span.from, end.saturating_add(SETTLING)))
 }
 
 /// When each committed write stopped occupying narrow links, if it did so for a long time.

@@ -5,12 +5,11 @@
 //! affected traffic or syncs. A lease expired if its holder did not release it and the shard's next grant came at or after its deadline.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use crate::facts::{Facts, is_grant};
-use crate::faults::{Effect, Fault};
-use crate::findings::Tally;
+use crate::faults::confirming_stop;
 use crate::history::{Call, Op, Process};
+use crate::periods::Periods;
 
 /// An event that a run must contain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,9 +34,8 @@ impl RequiredEvent {
     }
 }
 
-/// Returns the number of matching events, and a message for each requirement that has none.
-pub(crate) fn check(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> (Tally, Vec<String>) {
-    let mut tally = Tally::default();
+/// A message for each required event that the history lacks.
+pub(crate) fn missing(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> Vec<String> {
     let mut missing = Vec::new();
     for wanted in wanted {
         let (count, what) = match wanted {
@@ -48,7 +46,7 @@ pub(crate) fn check(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> (Tally, Vec<
             RequiredEvent::LeaseExpiry => (expiries(facts).count() as u64, "no lease expired".to_owned()),
             RequiredEvent::LeaseExpiryDuring { start, stop } => {
                 let spans = spans(facts, start, stop);
-                let ended = expiries(facts).filter(|at| at.is_some_and(|at| spans.iter().any(|s| s.contains(&at))));
+                let ended = expiries(facts).filter(|at| at.is_some_and(|at| spans.overlap(at, at)));
                 (ended.count() as u64, format!("no lease expired during a {start}"))
             }
             RequiredEvent::Success(f) => (calls(facts, f, |call| call.ok()), format!("no {f} succeeded")),
@@ -60,12 +58,11 @@ pub(crate) fn check(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> (Tally, Vec<
                 (grants_after(facts, faults, before), "no lease was granted after the last fault began".to_owned())
             }
         };
-        tally.count += count;
         if count == 0 {
             missing.push(what);
         }
     }
-    (tally, missing)
+    missing
 }
 
 fn calls(facts: &Facts<'_>, f: &str, counts: impl Fn(&Call<'_>) -> bool) -> u64 {
@@ -86,13 +83,6 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
         count += clean.len().saturating_sub(failed.len()) as u64;
     }
     count
-}
-
-/// The stop op, for faults whose effect is only known when they stop.
-fn confirming_stop(f: &str) -> Option<&'static str> {
-    let counted =
-        [Effect::CutsLinks, Effect::DisruptsClients, Effect::SlowsSyncs, Effect::NarrowsLinks, Effect::HoldsExchange];
-    Fault::started_by(f).filter(|fault| fault.has(&counted)).map(Fault::stop)
 }
 
 /// Counts the faults whose stop op confirms an effect.
@@ -140,18 +130,18 @@ fn nemesis_ops<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = (usize, &'a Op)
 }
 
 /// The real-time intervals from each `start` to the next `stop`.
-fn spans(facts: &Facts<'_>, start: &str, stop: &str) -> Vec<RangeInclusive<i64>> {
+fn spans(facts: &Facts<'_>, start: &str, stop: &str) -> Periods {
     let mut spans = Vec::new();
     let mut open: Option<i64> = None;
     for (_, op) in nemesis_ops(facts) {
         if op.f == start {
             open.get_or_insert(op.time);
         } else if op.f == stop {
-            spans.extend(open.take().map(|from| from..=op.time));
+            spans.extend(open.take().map(|from| (from, op.time)));
         }
     }
-    spans.extend(open.map(|from| from..=i64::MAX));
-    spans
+    spans.extend(open.map(|from| (from, i64::MAX)));
+    spans.into_iter().collect()
 }
 
 fn grants_after(facts: &Facts<'_>, faults: &BTreeSet<String>, before: &str) -> u64 {
@@ -163,12 +153,13 @@ fn grants_after(facts: &Facts<'_>, faults: &BTreeSet<String>, before: &str) -> u
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::Fault;
     use crate::history;
 
     /// Whether the history in `text` satisfies `wanted`.
     fn happened(wanted: RequiredEvent, text: &str) -> bool {
         let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
-        check(&Facts::new(&ops, None).unwrap(), &[wanted]).1.is_empty()
+        missing(&Facts::new(&ops, None).unwrap(), &[wanted]).is_empty()
     }
 
     fn grant(process: u32, fence: u32, granted: u32, deadline: u32, from_s: f64, believed_s: f64) -> String {

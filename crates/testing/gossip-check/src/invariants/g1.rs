@@ -97,3 +97,10 @@ fn missing(facts: &Facts<'_>, reader: &str, view: &Call<'_>, tally: &mut Tally) 
         }));
     }
 }
+
+/// The value of one of a node's entries in a view. The local tier names them with keywords,
+/// and Jepsen with strings.
+pub(super) fn entry_value<'a>(entries: &'a Value, wanted: &str) -> Option<&'a str> {
+    let (_, entry) = entries.as_map()?.iter().find(|(key, _)| key.name() == Some(wanted))?;
+    entry.get("value")?.name()
+}

@@ -14,6 +14,7 @@
 //!
 //! The same views show whether the failure detector declares a reachable node [dead](deaths).
 
+mod addresses;
 mod deaths;
 mod reach;
 #[cfg(test)]
@@ -58,7 +59,7 @@ pub(crate) struct Outcome {
     pub(crate) late: Tally,
     /// Whether any view was compared with a publication, even one that was not yet due.
     pub(crate) has_compared: bool,
-    /// Versions that decreased: a safety property.
+    /// Versions that decreased, and wrong addresses: safety properties.
     pub(crate) backwards: Tally,
     /// Reachable nodes that were declared dead.
     pub(crate) false_deaths: Tally,
@@ -108,6 +109,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
         }
         last.insert(reader, (view, current));
     }
+    outcome.backwards.violations.extend(addresses::check(facts));
     Outcome { false_deaths: deaths.tally, ..outcome }
 }
 

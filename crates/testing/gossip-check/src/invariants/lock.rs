@@ -83,6 +83,10 @@ fn fences(facts: &Facts<'_>, updates: &[&Call<'_>], tally: &mut Tally) {
 fn elements(facts: &Facts<'_>, updates: &[&Call<'_>], read: &Call<'_>, tally: &mut Tally) {
     let found = read.output("elements").and_then(Value::items).unwrap_or_default();
     let found: BTreeSet<i64> = found.iter().filter_map(Value::as_i64).collect();
+    let requested: BTreeSet<i64> = updates.iter().filter_map(|update| update.input_int("element")).collect();
+    for element in found.difference(&requested) {
+        tally.add(Some(facts.violation(format!("{element} is in the set, but no update added it"), [read.end()])));
+    }
     for update in updates.iter().filter(|update| update.end() < read.at) {
         let Some(element) = update.input_int("element") else { continue };
         let problem = match (update.ok(), found.contains(&element)) {
@@ -153,6 +157,7 @@ mod tests {
         for (correct, wrong, message) in [
             ("[1 2 4 5]", "[1 4 5]", "S2 lost update: 2 "),
             ("[1 2 4 5]", "[1 2 3 5]", "S2 3 is in the set"),
+            ("[1 2 4 5]", "[1 2 5 9]", "S2 9 is in the set, but no update"),
             (":fence 8", ":fence 7", "S2 two holders of the lock had fence 7"),
             (":fence 8", ":fence 12", "S2 the lock's fence fell from 12 to 11"),
             (":stale-fence", ":overtaken", "S1 another holder"),

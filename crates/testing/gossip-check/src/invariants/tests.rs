@@ -203,7 +203,7 @@ fn a_schedule_that_did_nothing_is_unknown() {
     assert_eq!(faults(&steps![a.clone(), b.clone()], wanted()), (Unknown, 0, Unknown));
     assert_eq!(
         faults(&steps![a.clone(), b.clone(), pause()], wanted()),
-        (Unknown, 0, Unknown),
+        (Unknown, 1, Unknown),
         "no call came after it"
     );
     let either = || vec![RequiredEvent::Fault(["kill".to_owned(), "pause".to_owned()].into())];
@@ -211,7 +211,7 @@ fn a_schedule_that_did_nothing_is_unknown() {
     let both = || vec![RequiredEvent::fault("kill"), RequiredEvent::fault("pause")];
     assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], both()).0, Unknown);
     let expiry = || vec![RequiredEvent::LeaseExpiry];
-    assert_eq!(faults(&steps![a.clone(), b.clone()], expiry()), (True, 1, True));
+    assert_eq!(faults(&steps![a.clone(), b.clone()], expiry()), (Unknown, 0, True), "an expiry is no fault");
     assert_eq!(faults(&steps![a, write("release", "a", 1), b], expiry()), (Unknown, 0, Unknown));
 }
 

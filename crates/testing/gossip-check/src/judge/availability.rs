@@ -1,27 +1,35 @@
-//! Measures availability, and checks invariants A1 to A5.
+//! Measures availability, and checks invariants A1 to A5 and the errors of calls.
 
-use super::{Check, Options, Validity, finish};
+use super::starvation::starved;
+use super::{Check, Doubt, Options, Validity, finish};
 use crate::availability::health::Health;
 use crate::availability::{Availability, Writes};
 use crate::facts::Facts;
 use crate::facts::healing::Healing;
 use crate::findings::Tally;
-use crate::history::{self, HistoryError};
-use crate::invariants::Invariant::{A1, A2, A3, A4, A5};
-use crate::invariants::{a1, a2, a3, a4, a5};
+use crate::history::{self, Call, HistoryError};
+use crate::invariants::Invariant::{A1, A2, A3, A4, A5, Errors};
+use crate::invariants::{a1, a2, a3, a4, a5, errors};
 
-pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availability, Vec<Check>), HistoryError> {
+pub(super) fn check(
+    facts: &Facts<'_>,
+    options: &Options,
+    is_replayed: bool,
+) -> Result<(Availability, Vec<Check>), HistoryError> {
     // `facts` omits the calls of runs with ambiguous names, which show availability like any others.
     let calls = history::calls(facts.ops)?;
     let (writes, health) = (Writes::new(&calls), Health::new(facts.ops, &calls));
     let measured = Availability::measure(&writes, &health);
-    let unchecked =
-        |why: &str| [A1, A2, A3, A4, A5].map(|id| finish(id, Tally::default(), false, Some(why.to_owned()))).into();
+    let errors = of_errors(&calls, &health, options, is_replayed);
+    let unchecked = |why: &str| {
+        let checks = [A1, A2, A3, A4, A5].map(|id| finish(id, Tally::default(), false, Some(why.to_owned())));
+        checks.into_iter().chain(errors.clone()).collect()
+    };
     let Some(nodes) = &options.availability_of else {
         // Earlier releases recorded no waits, and promised no availability.
         let has_waits = facts.calls.iter().any(|call| call.f() == "wait");
         let why = "needs more than the history: `analyze` checks a run's folder";
-        return Ok((measured, if has_waits { unchecked(why) } else { Vec::new() }));
+        return Ok((measured, if has_waits { unchecked(why) } else { Vec::from_iter(errors) }));
     };
     if facts.healing == Healing::Open {
         // The harness failed, so there may be faults that the history does not show.
@@ -38,17 +46,44 @@ pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availabilit
     if options.stable_leader {
         checks.push(of_leader(a5::check(facts, &health, &options.delays), options.required.contains(&A5)));
     }
+    checks.extend(errors);
     let longest_healthy_outage = a1::longest_healthy_outage(facts, nodes, observed);
     Ok((Availability { longest_healthy_outage, ..measured }, checks))
 }
 
-fn of_waits((tally, untested): (Tally, Vec<&str>)) -> Check {
-    if untested.is_empty() {
-        return finish(A3, tally, false, None);
+/// `None` if every error has a cause.
+fn of_errors(calls: &[Call<'_>], health: &Health<'_>, options: &Options, is_replayed: bool) -> Option<Check> {
+    if !options.checks_errors {
+        return None;
     }
-    let check =
-        finish(A3, tally, true, Some(format!("waits for a {} are missing or keep failing", untested.join(" or a "))));
-    Check { validity: Validity::merge([check.validity, Validity::Unknown]), ..check }
+    let mut unexplained = errors::never_decided(calls, health);
+    if is_replayed {
+        unexplained.extend(errors::without_position(calls));
+    }
+    let mut during_stalls = Vec::new();
+    // Only the history of a whole run has every fault.
+    if options.availability_of.is_some() {
+        unexplained.extend(errors::without_fault(calls, health, &|from, to| options.starvation.stall(from, to)));
+        during_stalls = errors::without_fault(calls, health, &|_, _| 0);
+    }
+    let mut check = finish(Errors, Tally::default(), true, None);
+    if unexplained.is_empty() {
+        check.add_doubt(Doubt::TooLittleEvidence, starved(during_stalls.first()?));
+    } else {
+        check.add_doubt(Doubt::Unexplained, unexplained.join("; "));
+    }
+    Some(check)
+}
+
+fn of_waits(a3::Outcome { tally, untested, failing }: a3::Outcome) -> Check {
+    let mut check = finish(A3, tally, false, None);
+    if !untested.is_empty() {
+        check.add_doubt(Doubt::TooLittleEvidence, format!("waits for a {} are missing", untested.join(" or a ")));
+    }
+    if !failing.is_empty() {
+        check.add_doubt(Doubt::Unexplained, format!("waits for a {} keep failing", failing.join(" or a ")));
+    }
+    check
 }
 
 fn of_leader(a5::Outcome { tally, excused, has_long_transfer }: a5::Outcome, is_required: bool) -> Check {

@@ -1,6 +1,6 @@
 //! The verdicts of several independent checkers of one history.
 
-use super::{Validity, Verdict, Violation, finish};
+use super::{Doubt, Validity, Verdict, Violation, finish};
 use crate::findings::Tally;
 use crate::invariants::Invariant;
 
@@ -10,6 +10,8 @@ pub struct Checker {
     /// The checker's name, for example `Knossos`.
     pub name: String,
     pub validity: Validity,
+    /// What an unknown result means.
+    pub doubt: Doubt,
     /// A summary of the checks, or the reason for an unknown result.
     pub detail: String,
 }
@@ -19,12 +21,12 @@ impl Verdict {
     pub fn own_checker(&self) -> Option<Checker> {
         let found = self.linearizability.as_ref()?;
         let validity = if self.violations().next().is_some() { Validity::False } else { found.validity };
-        Some(Checker { name: found.checker.clone(), validity, detail: format!("{} responses", found.count) })
+        let doubt = if found.note.is_some() { Doubt::Unexplained } else { Doubt::TooLittleEvidence };
+        Some(Checker { name: found.checker.clone(), validity, doubt, detail: format!("{} responses", found.count) })
     }
 
     /// Adds another checker's violation to the check with this id, or else to [`Invariant::Workload`].
     pub fn add_violation(&mut self, id: &str, mut violation: Violation) {
-        self.validity = Validity::False;
         if let Some(search) = self.linearizability.as_mut().filter(|_| id == "L") {
             search.validity = Validity::False;
             search.anomalies.push(violation);
@@ -39,12 +41,14 @@ impl Verdict {
             violation.message = format!("{id}: {}", violation.message);
             self.add_violation(Invariant::Workload.id(), violation);
         }
+        self.decide();
     }
 
     /// Lists the checkers in the report. The overall verdict is no better than the worst checker's verdict.
     #[must_use]
-    pub fn with_checkers(self, checkers: Vec<Checker>) -> Self {
-        let validity = Validity::merge(checkers.iter().map(|checker| checker.validity).chain([self.validity]));
-        Self { validity, checkers, ..self }
+    pub fn with_checkers(mut self, checkers: Vec<Checker>) -> Self {
+        self.checkers.extend(checkers);
+        self.decide();
+        self
     }
 }

@@ -1,8 +1,8 @@
-//! Accounts for CPU starvation of the test machine. It can explain a missed deadline, but never a safety violation.
+//! Accounts for the CPU time that other programs took from the test. That can explain a missed deadline, but never a safety violation.
 
 use std::ops::RangeInclusive;
 
-use super::{Check, Validity};
+use super::{Check, Doubt, Validity};
 
 /// The most by which a stall extends a bound in a run that passes.
 const MAX_STALL_NS: i64 = 3_000_000_000;
@@ -15,7 +15,7 @@ type Stall<'a> = dyn Fn(i64, i64) -> i64 + 'a;
 pub struct Starvation {
     /// The periods in which the machine was starved, for runs of earlier releases. They measured no stalls.
     pub periods: Vec<RangeInclusive<i64>>,
-    /// The intervals in which the machine stalled. They do not overlap.
+    /// The intervals in which the machine stalled, in order. They do not overlap.
     pub stalls: Vec<RangeInclusive<i64>>,
 }
 
@@ -38,8 +38,10 @@ impl Starvation {
     }
 
     /// For how long the machine stalled between two times.
-    fn stall(&self, from: i64, to: i64) -> i64 {
-        self.stalls.iter().map(|stall| to.min(*stall.end()).saturating_sub(from.max(*stall.start())).max(0)).sum()
+    pub(super) fn stall(&self, from: i64, to: i64) -> i64 {
+        let later = &self.stalls[self.stalls.partition_point(|stall| *stall.end() < from)..];
+        let overlapping = later.iter().take_while(|stall| *stall.start() <= to);
+        overlapping.map(|stall| to.min(*stall.end()).saturating_sub(from.max(*stall.start())).max(0)).sum()
     }
 
     /// Runs a check that extends its bounds by the stall between two times. If it passes only because of a stall of more than
@@ -47,11 +49,11 @@ impl Starvation {
     pub(super) fn with_stalls(&self, check: impl Fn(&Stall<'_>) -> Check) -> Check {
         let strict = check(&|from, to| self.stall(from, to).min(MAX_STALL_NS));
         let Some(first) = strict.violations.first() else { return strict };
-        let lenient = check(&|from, to| self.stall(from, to));
-        if !lenient.violations.is_empty() {
-            return lenient;
+        let mut lenient = check(&|from, to| self.stall(from, to));
+        if lenient.violations.is_empty() {
+            lenient.add_doubt(Doubt::TooLittleEvidence, starved(&first.message));
         }
-        Check { validity: Validity::Unknown, required: true, note: Some(starved(&first.message)), ..lenient }
+        lenient
     }
 
     /// Removes the violations of a liveness check that starvation explains. The check is then never reported as valid.
@@ -63,15 +65,14 @@ impl Starvation {
             first = first.take().or(explained);
             stands
         });
-        match first {
-            Some(note) if check.violations.is_empty() => {
-                Check { validity: Validity::Unknown, required: true, note: Some(note), ..check }
-            }
-            _ => check,
+        if let Some(note) = first.filter(|_| check.violations.is_empty()) {
+            check.validity = Validity::Unknown;
+            check.add_doubt(Doubt::TooLittleEvidence, note);
         }
+        check
     }
 }
 
-fn starved(missed: &str) -> String {
+pub(super) fn starved(missed: &str) -> String {
     format!("{missed}, but the machine was starved of CPU")
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::history;
 
 const STARVED: &str = "the machine was starved of CPU";
 

@@ -3,6 +3,9 @@
 //! Clients run in random order. Each operation is invoked, takes effect on a shared state later, and completes later
 //! still, so operations overlap. Some responses are lost, before or after the effect.
 
+mod partitioned;
+
+pub use partitioned::under_partitions;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 

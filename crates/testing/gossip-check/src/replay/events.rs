@@ -1,25 +1,40 @@
-//! Orders calls by log index, and checks that order against real time and the lease clock.
+//! Turns calls into events, in the order of the log.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use super::Found;
-use crate::history::{Call, Name, Op, Value, seconds};
-use crate::service::Mismatch;
+use crate::history::{Call, HistoryError, Name, Op, Value, name};
+use crate::service::{Id, Missing, Mutation, Request};
+
+/// A duration that exceeds any lease, in milliseconds.
+const LONG: u64 = 100_000_000;
 
 /// A response or effect at a log index.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Event<'a> {
     pub(super) index: u64,
     pub(super) kind: Kind,
-    /// The index into the calls.
-    pub(super) call: usize,
+    pub(super) call: &'a Call<'a>,
+    pub(super) run: Id,
+    /// `None` for a read.
+    pub(super) request: Option<Box<Request>>,
     /// The interval in which the event happened, in nanoseconds on the recorder's clock.
     pub(super) from: i64,
     pub(super) to: i64,
     /// The lease clock at that entry, if known.
     pub(super) clock: Option<u64>,
+    pub(super) position: Position,
     /// For an unanswered call, the log entry in which it took effect, if the recorder could read the log.
     pub(super) unheard: Option<&'a Value>,
+}
+
+/// What the surrounding events show about a place in the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Position {
+    /// The bounds of the lease clock.
+    pub(super) earliest: u64,
+    pub(super) latest: u64,
+    /// The number of earlier entries that no response reports. Only those can hold unanswered calls.
+    pub(super) unseen_entries: u64,
 }
 
 /// The kind of an event. Reads sort last.
@@ -36,7 +51,7 @@ pub(super) enum Kind {
     Shards,
 }
 
-impl Event<'_> {
+impl<'a> Event<'a> {
     pub(super) fn is_read(&self) -> bool {
         self.kind >= Kind::Shard
     }
@@ -45,9 +60,37 @@ impl Event<'_> {
     pub(super) fn took_effect(&self) -> bool {
         self.kind == Kind::Effect || self.kind == Kind::Answered(self.index)
     }
+
+    /// Whether the response came from the op log.
+    pub(super) fn is_repetition(&self) -> bool {
+        matches!(self.kind, Kind::Answered(effect) if effect != self.index)
+    }
+
+    pub(super) fn mutation(&self) -> Option<&Mutation> {
+        self.request.as_ref().map(|request| &request.mutation)
+    }
+
+    pub(super) fn op_id(&self) -> Option<&Id> {
+        self.request.as_ref().map(|request| &request.op_id)
+    }
+
+    /// The shard that the call named, or else the one that it was granted.
+    pub(super) fn shard(&self) -> Option<Name<'a>> {
+        let logged = self.unheard.and_then(|entry| entry.some("shard"));
+        self.call.input("shard").or(logged).or_else(|| self.call.output("shard")).map(name)
+    }
+
+    /// The `:value` of the response.
+    pub(super) fn answer(&self) -> &'a Value {
+        self.call.completion.map_or(&Value::Nil, |op| &op.value)
+    }
+
+    pub(super) fn is_rejected_with(&self, reasons: &[&str]) -> bool {
+        self.call.reason().is_some_and(|reason| reasons.contains(&reason.as_str()))
+    }
 }
 
-fn natural(value: Option<&Value>) -> Option<u64> {
+pub(super) fn natural(value: Option<&Value>) -> Option<u64> {
     value?.as_i64().and_then(|number| u64::try_from(number).ok())
 }
 
@@ -68,11 +111,7 @@ pub(super) fn is_read(f: &str) -> bool {
 /// A replay needs the log index of every response and the creation of every run.
 pub(super) fn is_complete(calls: &[Call<'_>]) -> bool {
     let runs = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<Name<'_>> {
-        calls
-            .iter()
-            .filter(|call| is_wanted(call))
-            .filter_map(|call| call.input("run").map(crate::history::name))
-            .collect()
+        calls.iter().filter(|call| is_wanted(call)).filter_map(|call| call.input("run").map(name)).collect()
     };
     let answers = || calls.iter().filter(|call| call.ok());
     answers().next().is_some()
@@ -80,43 +119,57 @@ pub(super) fn is_complete(calls: &[Call<'_>]) -> bool {
         && answers().all(|call| call.completion.is_some_and(|op| place(op, "index").is_some()))
 }
 
+pub(super) fn run_of(call: &Call<'_>) -> Id {
+    call.input("run").map(name).unwrap_or_default().into()
+}
+
+/// The request of a mutation.
+pub(super) fn request(call: &Call<'_>) -> Result<Request, HistoryError> {
+    Request::read(call.f(), &call.invoke.value).and_then(|read| read.ok_or(Missing("f"))).map_err(|key| key.of(call))
+}
+
 /// All events, in log order. `calls` must contain only calls to the service.
-pub(super) fn events<'a>(calls: &[Call<'a>]) -> Vec<Event<'a>> {
+pub(super) fn events<'a>(calls: &'a [Call<'a>]) -> Result<Vec<Event<'a>>, HistoryError> {
     let mut events = Vec::with_capacity(calls.len());
-    let mut first_sent: HashMap<(Name<'_>, Name<'_>), i64> = HashMap::new();
+    let mut first_sent: HashMap<(Id, Option<Name<'_>>), i64> = HashMap::new();
     let mut repeated = Vec::new();
-    for (at, call) in calls.iter().enumerate() {
-        let key = call.input("run").map(crate::history::name).zip(call.op_id());
-        if let Some(key) = key.clone() {
-            first_sent.entry(key).or_insert(call.time());
-        }
-        repeated.extend(unheard(call).unwrap_or_default().iter().filter_map(|entry| {
-            let index = natural(entry.get("index"))?;
+    for call in calls {
+        let run = run_of(call);
+        let sent = *first_sent.entry((run.clone(), call.op_id())).or_insert(call.time());
+        let event = |index, kind| {
+            Ok::<_, HistoryError>(Event {
+                index,
+                kind,
+                call,
+                run: run.clone(),
+                request: if is_read(call.f()) { None } else { Some(Box::new(request(call)?)) },
+                from: call.time(),
+                to: call.end_time().unwrap_or(i64::MAX),
+                clock: call.completion.and_then(|op| place(op, "clock")),
+                position: Position::default(),
+                unheard: None,
+            })
+        };
+        for entry in unheard(call).unwrap_or_default() {
+            let Some(index) = natural(entry.get("index")) else { continue };
             let clock = natural(entry.get("clock"));
-            let from = call.time();
-            let to = i64::MAX;
-            Some(Event { index, kind: Kind::Effect, call: at, from, to, clock, unheard: Some(entry) })
-        }));
+            repeated.push(Event { to: i64::MAX, clock, unheard: Some(entry), ..event(index, Kind::Effect)? });
+        }
         let Some((op, index)) = call.completion.and_then(|op| Some((op, place(op, "index")?))) else { continue };
-        let from = call.time();
-        let to = op.time;
-        let clock = place(op, "clock");
-        let event = |index, kind| Event { index, kind, call: at, from, to, clock, unheard: None };
         match (call.f(), call.ok()) {
             ("read-run", true) => {
-                events.push(event(place(op, "status-index").unwrap_or(index), Kind::Status));
-                events.push(event(index, Kind::Shards));
+                events.push(event(place(op, "status-index").unwrap_or(index), Kind::Status)?);
+                events.push(event(index, Kind::Shards)?);
             }
-            ("read-run", false) => events.push(event(index, Kind::Status)),
-            ("read-shard", _) => events.push(event(index, Kind::Shard)),
-            (_, false) => events.push(event(index, Kind::Refused)),
+            ("read-run", false) => events.push(event(index, Kind::Status)?),
+            ("read-shard", _) => events.push(event(index, Kind::Shard)?),
+            (_, false) => events.push(event(index, Kind::Refused)?),
             (_, true) => {
                 let effect = place(op, "effect").unwrap_or(index);
-                events.push(event(index, Kind::Answered(effect)));
+                events.push(event(index, Kind::Answered(effect))?);
                 if effect != index && effect != 0 {
-                    let from = key.and_then(|key| first_sent.get(&key).copied()).unwrap_or(call.time());
-                    let clock = call.output_int("granted").and_then(|granted| u64::try_from(granted).ok());
-                    repeated.push(Event { from, clock, ..event(effect, Kind::Effect) });
+                    let clock = natural(call.output("granted"));
+                    repeated.push(Event { from: sent, clock, ..event(effect, Kind::Effect)? });
                 }
             }
         }
@@ -124,64 +177,23 @@ pub(super) fn events<'a>(calls: &[Call<'a>]) -> Vec<Event<'a>> {
     let mut known: HashSet<u64> = events.iter().filter(|e| !e.is_read()).map(|e| e.index).collect();
     events.extend(repeated.into_iter().filter(|event| known.insert(event.index)));
     events.sort_by_key(|event| (event.index, event.is_read(), event.from));
-    events
+    set_positions(&mut events);
+    Ok(events)
 }
 
-/// Checks that no call ended before one with a lower index began, and that no two mutations share a log entry. Also checks
-/// that the lease clock never decreases, and runs no faster than real time plus the drift margin.
-pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bool, found: &mut Found<'_>) {
-    let is_stale =
-        |event: &Event<'_>| event.is_read() && calls[event.call].output("stale").is_some_and(Value::is_truthy);
-    let mut latest: Option<&Event<'_>> = None;
-    let mut mutation: Option<&Event<'_>> = None;
-    let mut newest: Option<(u64, &Event<'_>)> = None;
-    let mut slowest: Option<(f64, &Event<'_>)> = None;
-    for event in events.iter().filter(|event| !is_stale(event)) {
-        if let Some(before) = latest.filter(|before| event.to < before.from) {
-            let id = if before.is_read() || event.is_read() { "S8" } else { "L" };
-            let what = format!("entry {} was answered before entry {} was requested", event.index, before.index);
-            found.add(Mismatch { id, what }, [before.call, event.call]);
-        }
-        if latest.is_none_or(|before| event.from > before.from) {
-            latest = Some(event);
-        }
-        if event.is_read() {
-            continue;
-        }
-        if let Some(before) = mutation.filter(|before| before.index == event.index) {
-            let what = format!("entry {} is in the responses to two different calls", event.index);
-            found.add(Mismatch { id: "L", what }, [before.call, event.call]);
-        }
-        mutation = Some(event);
-        let Some(clock) = event.clock else { continue };
-        if let Some((newest, before)) = newest.filter(|(newest, _)| clock < *newest) {
-            let (from, to, by) = (before.index, event.index, (newest - clock) as f64 / 1e3);
-            let what = format!("the lease clock goes backwards from entry {from} to entry {to}, by {by:.3} s");
-            found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
-        }
-        newest = newest.filter(|(newest, _)| *newest > clock).or(Some((clock, event)));
-        if !rates_are_sane {
-            continue;
-        }
-        // Between two entries, the clock can advance by at most the time from the first request to the second response.
-        let ahead = |real: i64| clock as f64 - real as f64 / 1e6 * FASTEST;
-        if let Some((_, before)) = slowest.filter(|(slowest, _)| ahead(event.to) > slowest + ROUNDING_MS) {
-            let what = format!(
-                "the lease clock runs ahead of real time between entry {} and entry {}: it advanced {:.3} s in at most {}",
-                before.index,
-                event.index,
-                clock.saturating_sub(before.clock.unwrap_or(0)) as f64 / 1e3,
-                seconds(event.to.saturating_sub(before.from))
-            );
-            found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
-        }
-        if slowest.is_none_or(|(slowest, _)| ahead(event.from) < slowest) {
-            slowest = Some((ahead(event.from), event));
-        }
+fn set_positions(events: &mut [Event<'_>]) {
+    let entry_clock = |event: &Event<'_>| event.clock.filter(|_| !event.is_read());
+    let mut earliest = 0;
+    let mut seen_entries = 0;
+    for event in events.iter_mut() {
+        earliest = earliest.max(entry_clock(event).unwrap_or(0));
+        seen_entries += u64::from(!event.is_read());
+        event.position.earliest = earliest;
+        event.position.unseen_entries = event.index.saturating_sub(seen_entries);
+    }
+    let mut latest = earliest + LONG;
+    for event in events.iter_mut().rev() {
+        latest = entry_clock(event).unwrap_or(latest);
+        event.position.latest = latest.max(event.position.earliest);
     }
 }
-
-/// The highest clock rate within the drift margin.
-const FASTEST: f64 = 1.0 + crate::facts::DRIFT_MARGIN_PPM as f64 / 1e6;
-/// The lease clock counts whole milliseconds.
-const ROUNDING_MS: f64 = 5.0;

@@ -1,15 +1,19 @@
-//! What later responses suggest about a grant whose response was lost.
+//! What later responses suggest about a grant or a checkpoint whose response was lost.
 //!
-//! An outage can leave a hundred such requests, and any of them explains that a shard is leased. The hints only decide
+//! An outage can leave a hundred requests for a grant, and any of them explains that a shard is leased. The hints only decide
 //! which is tried first, so a wrong hint cannot make a history valid.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::events::Event;
-use super::unanswered::Unanswered;
-use crate::facts::{is_grant, records};
-use crate::history::{Call, Name, Value, name};
-use crate::service::{Mutation, Shard};
+use super::unanswered::{RunLog, Unanswered};
+use crate::facts::{is_grant, is_lease_end, is_run_end, records};
+use crate::history::{Name, Value, name};
+use crate::service::{Id, Mutation, Shard, Write, read_cursor};
+
+/// The number of events that are searched for hints.
+const LOOKAHEAD: usize = 10_000;
 
 /// The hints about the next grant of one shard.
 pub(super) struct Hints<'a> {
@@ -20,7 +24,7 @@ pub(super) struct Hints<'a> {
     free_from: u64,
     /// The lease clock of the next grant that has a response.
     granted_again: Option<u64>,
-    /// The worker that a read shows under the next fence.
+    /// The worker that a read or a write shows under the next fence.
     holder: Option<Name<'a>>,
 }
 
@@ -40,16 +44,13 @@ pub(super) struct Rank {
 
 impl<'a> Hints<'a> {
     /// `state` is the shard in the model, and `upcoming` has the events that the model has not applied yet.
-    pub(super) fn new(run: &str, shard: &'a str, state: &Shard, upcoming: &[Event<'_>], calls: &[Call<'a>]) -> Self {
+    pub(super) fn new(run: &str, shard: &'a str, state: &Shard, upcoming: &[Event<'a>]) -> Self {
         let free_from = state.lease.as_ref().map_or(0, |lease| lease.deadline);
         let next_fence = i64::try_from(state.fence.saturating_add(1)).ok();
         let index = upcoming.first().map_or(0, |event| event.index);
         let mut hints = Hints { shard, index, free_from, granted_again: None, holder: None };
-        for event in upcoming {
-            let call = &calls[event.call];
-            if call.input("run").map(name).as_deref() != Some(run) {
-                continue;
-            }
+        for event in upcoming.iter().take(LOOKAHEAD).filter(|event| *event.run == *run) {
+            let call = event.call;
             if is_grant(call.f()) && event.took_effect() && call.shard().as_deref() == Some(shard) {
                 hints.granted_again = event.clock;
                 break;
@@ -59,6 +60,9 @@ impl<'a> Hints<'a> {
                 && let Some(worker) = record.some("worker")
             {
                 hints.holder = Some(name(worker));
+            }
+            if event.took_effect() && call.input_int("fence") == next_fence && call.shard().as_deref() == Some(shard) {
+                hints.holder = call.input("worker").map(name);
             }
         }
         hints
@@ -78,6 +82,44 @@ impl<'a> Hints<'a> {
             outlasts_next_grant: self.granted_again.is_some_and(|granted| granted < earliest_deadline),
             has_succeeded: open.has_succeeded,
             lease_ms: Reverse(*lease_ms),
+        }
+    }
+}
+
+/// The unanswered checkpoints whose cursors some response shows, by run, shard and fence. By the time of that response, their
+/// leases may have ended.
+#[derive(Default)]
+pub(super) struct SeenCheckpoints<'a>(HashMap<&'a Id, BTreeMap<(&'a Id, u64), Vec<&'a Unanswered>>>);
+
+impl<'a> SeenCheckpoints<'a> {
+    pub(super) fn new(events: &[Event<'_>], logs: &'a HashMap<Id, RunLog<'_>>) -> Self {
+        let mut seen = HashSet::new();
+        for event in events.iter().filter(|event| logs.contains_key(&event.run)) {
+            let grant = is_grant(event.call.f()).then(|| event.answer());
+            let shown = records(event.call).map(|(_, record)| record).chain(grant);
+            seen.extend(shown.filter_map(|value| Some((&event.run, read_cursor(value.some("cursor")?)))));
+        }
+        let mut checkpoints = SeenCheckpoints::default();
+        for open in logs.values().flat_map(|log| &log.unanswered).filter(|open| !open.has_succeeded) {
+            let run = &open.request.run;
+            if let Mutation::Write(held, Write::Checkpoint(cursor)) = &open.request.mutation
+                && seen.contains(&(run, cursor.clone()))
+            {
+                checkpoints.0.entry(run).or_default().entry((&held.shard, held.fence)).or_default().push(open);
+            }
+        }
+        checkpoints
+    }
+
+    /// Those whose leases this event ends.
+    pub(super) fn ended_by(&self, event: &'a Event<'_>) -> Vec<&'a Unanswered> {
+        let Some(of_run) = self.0.get(&event.run).filter(|_| event.took_effect()) else { return Vec::new() };
+        match event.mutation() {
+            Some(Mutation::Write(held, _)) if is_lease_end(event.call.f()) => {
+                of_run.get(&(&held.shard, held.fence)).cloned().unwrap_or_default()
+            }
+            _ if is_run_end(event.call.f()) => of_run.values().flatten().copied().collect(),
+            _ => Vec::new(),
         }
     }
 }

@@ -2,13 +2,12 @@
 
 use std::collections::HashSet;
 
-use super::Found;
 use super::events::unheard;
+use crate::findings::Broken;
 use crate::history::{Call, name};
-use crate::service::Mismatch;
 
 /// The recorder attaches an effect to the first call with its op id, so any call with that op id may explain it.
-pub(super) fn check(calls: &[Call<'_>], found: &mut Found<'_>) {
+pub(super) fn check(calls: &[Call<'_>], found: &mut Vec<Broken>) {
     let key = |at: usize| calls[at].input("run").map(name).zip(calls[at].op_id());
     let effect = |at: usize| Some((at, unheard(&calls[at])?.first()?.get("index")?.as_i64()?));
     let effects: Vec<(usize, i64)> = (0..calls.len()).filter_map(effect).collect();
@@ -18,6 +17,6 @@ pub(super) fn check(calls: &[Call<'_>], found: &mut Found<'_>) {
     let possible: HashSet<_> = (0..calls.len()).filter(|&at| calls[at].ok() || calls[at].open()).map(key).collect();
     for (at, index) in effects.into_iter().filter(|(at, _)| !possible.contains(&key(*at))) {
         let what = format!("the call took effect in entry {index}, although every attempt definitely failed");
-        found.add(Mismatch { id: "L", what }, [at]);
+        found.push(Broken::new("L", what, [&calls[at]]));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::RunInfo;
 use crate::history::{Map, Value};
-use crate::judge::{Check, Checker, Linearizability, Validity, Verdict, Violation};
+use crate::judge::{Check, Checker, Doubt, Linearizability, Validity, Verdict, Violation};
 
 /// The verdict with its run as EDN, in the shape of Jepsen's results: `:valid?` at every level, `:checks` by id.
 pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
@@ -18,9 +18,12 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
         (":reproduction", Value::from(run.repro.as_str()).to_string()),
     ];
     let diagnostics = &verdict.diagnostics;
+    let of_harness = [&diagnostics.harness[..], &diagnostics.missing_evidence].concat();
+    let unexplained = verdict.doubts(Doubt::Unexplained);
     let messages = [
         (":trouble-of-nodes", &diagnostics.system),
-        (":trouble-of-harness", &diagnostics.harness),
+        (":trouble-of-harness", &of_harness),
+        (":unexplained", &unexplained),
         (":measured", &diagnostics.notes),
     ];
     lines.extend(verdict.reason.iter().map(|reason| (":reason", Value::from(reason.as_str()).to_string())));

@@ -12,6 +12,8 @@ const NEARBY: i64 = 2_000_000_000;
 /// The maximum number of faults shown with a violation.
 const MAX_FAULTS: usize = 6;
 
+const CONSEQUENCES: &str = "further violations from that time on. The calls that they name may have been correct";
+
 /// One kind of failure.
 pub(super) struct Failure<'v> {
     /// For example `S1 Lease exclusivity`.
@@ -44,7 +46,8 @@ impl Failure<'_> {
     }
 }
 
-/// Node failures come first, because they explain missed deadlines. Violations follow by time, and then the other checkers.
+/// Causes come first: lost writes, and then node failures, which explain missed deadlines. Violations follow by time, and then
+/// the other checkers.
 pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
     let single = |title: String, message, earliest| Failure { title, count: 1, message, earliest };
     let of_nodes = verdict.diagnostics.system.iter().map(|line| single("Node failures".to_owned(), &line[..], None));
@@ -55,6 +58,10 @@ pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
             verdict.checks.iter().find(|check| check.id.id() == id).map_or("Linearizability", |check| check.name);
         single(format!("{id} {name}"), &violation.message, Some(Instance { number, id, violation }))
     });
+    let (losses, violations): (Vec<_>, Vec<_>) = violations.partition(|failure| is_loss(verdict, failure));
+    let (consequences, violations): (Vec<_>, Vec<_>) =
+        violations.into_iter().partition(|failure| follows_from_loss(verdict, failure));
+    let consequences = consequences.iter().map(|_| single("Consequences".to_owned(), CONSEQUENCES, None));
     let own = verdict.own_checker().map(|own| own.name);
     let others = verdict.checkers.iter().filter(|checker| Some(&checker.name) != own.as_ref());
     let of_checkers = others
@@ -62,7 +69,7 @@ pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
         .map(|checker| single(format!("Checker {}", checker.name), &checker.detail, None));
     let mut failures: Vec<Failure<'_>> = Vec::new();
     let mut positions: HashMap<(String, String), usize> = HashMap::new();
-    for failure in of_nodes.chain(violations).chain(of_checkers) {
+    for failure in losses.into_iter().chain(consequences).chain(of_nodes).chain(violations).chain(of_checkers) {
         let at = *positions.entry((failure.title.clone(), kind(failure.message))).or_insert(failures.len());
         match failures.get_mut(at) {
             Some(first) => first.count += 1,
@@ -70,6 +77,16 @@ pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
         }
     }
     failures
+}
+
+fn is_loss(verdict: &Verdict, failure: &Failure<'_>) -> bool {
+    verdict.rollbacks.iter().any(|rollback| rollback.loss.message == failure.message)
+}
+
+/// Once the log has gone back, even the nodes' applied indexes contradict earlier responses.
+fn follows_from_loss(verdict: &Verdict, failure: &Failure<'_>) -> bool {
+    let Some(first) = failure.earliest else { return false };
+    verdict.rollbacks.iter().any(|rollback| rollback.since <= first.violation.time)
 }
 
 /// The words of a message without its data: numbers, names with digits, examples, and the values of a response.

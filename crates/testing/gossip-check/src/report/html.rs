@@ -18,9 +18,10 @@ use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
 use crate::availability::{Availability, Recovery};
 use crate::facts::Facts;
-use crate::faults::spans::{Span, spans};
-use crate::history::{HistoryError, Op, seconds};
+use crate::faults::spans::spans;
+use crate::history::{Op, seconds};
 use crate::judge::{Verdict, Violation};
+use crate::periods::Periods;
 use timeline::TimelineInput;
 
 /// The number of kinds of violation that are shown with a trace.
@@ -40,18 +41,18 @@ pub struct NodeLog {
 
 type Found<'v> = Vec<(&'static str, &'v Violation)>;
 
-/// Renders the page.
-///
-/// # Errors
-///
-/// The history is ill-formed.
-pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> Result<String, HistoryError> {
-    let facts = Facts::new(ops, Some(verdict.rates_are_sane))?;
+/// Renders the page. Of an ill-formed history, it shows the part before the first wrong op.
+pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
+    let facts = match Facts::new(ops, Some(verdict.rates_are_sane)) {
+        Ok(facts) => facts,
+        Err(error) => return html(run, verdict, &ops[..ops.partition_point(|op| Some(op.index) < error.index)], logs),
+    };
     let spans = spans(ops);
-    let faults = periods(&spans);
+    let faults: Periods = spans.iter().map(|span| (span.from, span.to)).collect();
+    let faults = faults.as_slice();
     let violations: Found<'_> = verdict.violations().collect();
     let failures = failures(verdict);
-    let input = TimelineInput { facts: &facts, faults: &faults, violations: &violations };
+    let input = TimelineInput { facts: &facts, faults, violations: &violations };
     let mut page = head(run, verdict, ops);
     page.push_str(&what_failed(&failures, ops));
     page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));
@@ -66,25 +67,13 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> R
     );
     page.push_str(&timeline::timelines(&input));
     for (title, plot) in
-        [("Latency", plots::latency(&facts.calls, &faults)), ("Rate", plots::rate(&facts.calls, &faults))]
+        [("Latency", plots::latency(&facts.calls, faults)), ("Rate", plots::rate(&facts.calls, faults))]
     {
         let plot = plot.unwrap_or_else(|| "<p class=soft>No call received a response.</p>".to_owned());
         let _ = writeln!(page, "<h2>{title}</h2>\n{plot}");
     }
     let _ = writeln!(page, "<h2>Reproduction</h2>\n<pre>{}</pre>\n</body>\n</html>", escape(&run.repro));
-    Ok(page)
-}
-
-/// The periods in which any fault was active, in nanoseconds.
-fn periods(spans: &[Span<'_>]) -> Vec<(i64, i64)> {
-    let mut periods: Vec<(i64, i64)> = Vec::new();
-    for span in spans {
-        match periods.last_mut().filter(|(_, to)| span.from <= *to) {
-            Some((_, to)) => *to = span.to.max(*to),
-            None => periods.push((span.from, span.to)),
-        }
-    }
-    periods
+    page
 }
 
 fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
@@ -176,10 +165,10 @@ fn checks(verdict: &Verdict) -> String {
     out + "</table>\n"
 }
 
-/// The verdict's reason, problems and measurements.
+/// The verdict's doubts and measurements.
 fn remarks(verdict: &Verdict) -> String {
-    let mut out = verdict.reason.iter().fold(String::new(), |out, reason| out + "<p>" + &escape(reason) + "</p>\n");
-    for (title, lines) in verdict.diagnostics.sections() {
+    let mut out = String::new();
+    for (title, lines) in verdict.remarks() {
         let lines: String = lines.iter().map(|line| format!("<li>{}\n", escape(line))).collect();
         let _ = writeln!(out, "<h2>{title}</h2>\n<ul>\n{lines}</ul>");
     }

@@ -3,12 +3,13 @@ use crate::history::{Op, OpType, Value, read_str};
 use crate::invariants::Invariant;
 use crate::invariants::build::*;
 use crate::judge::{
-    Checker, Diagnostics, Linearizability, Options, RequiredEvent, Validity, Verdict, Violation, judge,
+    Checker, Diagnostics, Doubt, Linearizability, Options, RequiredEvent, Validity, Verdict, Violation, judge,
 };
 
 pub(super) fn run() -> RunInfo {
     RunInfo {
         title: "JEPSEN REPORT".to_owned(),
+        tier: None,
         workload: "lease-exclusivity".to_owned(),
         nemesis: "pause-random-node".to_owned(),
         nodes: vec!["n1".to_owned(), "n2".to_owned(), "n3".to_owned()],
@@ -43,7 +44,7 @@ fn judged(ops: &[Op]) -> Verdict {
         anomalies: vec![],
         note: None,
     };
-    judge(ops, &Options::default()).unwrap().with_linearizability(found)
+    Verdict { linearizability: Some(found), ..judge(ops, &Options::default()).unwrap() }
 }
 
 fn lines(ops: &[Op]) -> Vec<String> {
@@ -65,11 +66,12 @@ fn report_header_has_the_standard_layout() {
         "Nodes: 3            Duration: 60.0s        Concurrency: 10",
         "Operations: 5 (5/0/0)                      Nemesis: pause-random-node",
         "Result: FAIL        Seed: 1774             Schedule: 9f3c000000000000",
+        "Calls: 5 succeeded, 0 were rejected or failed, 0 have an unknown outcome",
         "",
         "What failed:",
         "  S2 Fence monotonicity: once, at 0.010 s",
     ];
-    assert_eq!(lines(&bad())[..8], expected);
+    assert_eq!(lines(&bad())[..9], expected);
 }
 
 /// The status, count and note in each row of the table with this title.
@@ -84,7 +86,7 @@ fn every_report_lists_the_eight_properties() {
     let ops = bad();
     let notes = vec!["scan not checked: the nodes share no folder".to_owned()];
     let verdict = judged(&ops).with_diagnostics(Diagnostics { notes, ..Diagnostics::default() });
-    let (report, page) = (text(&run(), &verdict, &ops), html(&run(), &verdict, &ops, &[]).unwrap());
+    let (report, page) = (text(&run(), &verdict, &ops), html(&run(), &verdict, &ops, &[]));
     for (title, start) in [
         ("Linearizability (L)", "FAIL|1|"),
         ("Fences and exclusivity (S1, S2)", "FAIL|2|"),
@@ -194,7 +196,7 @@ fn passing_run_has_no_trace() {
     let ops = history(&[acquire("a", 1).into(), acquire("b", 2).into()]);
     let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
     assert!(!report.contains("Failing operations") && !report.contains("Notes"));
-    assert!(report.ends_with("Reproduction:\n  gossip-verify test --nodes 3 --test-seed 1774\n"));
+    assert!(report.ends_with("Reproduction:\n  gossip-verify test --nodes 3 --test-seed 1774\n\nVerdict: PASS\n"));
 }
 
 #[test]
@@ -205,7 +207,8 @@ fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
     verdict.checks[0].violations = vec![found("shard s7: two holders".into(), 9)];
     verdict.checks[0].violations.extend((2..500).rev().map(|n| found(format!("the clock runs ahead at entry {n}"), n)));
     let system = ["n1 ended by itself", "n2.log:7: disk error", "n3 ended by itself"].map(str::to_owned).into();
-    let elle = Checker { name: "Elle".into(), validity: Validity::False, detail: "a cycle".into() };
+    let elle =
+        Checker { name: "Elle".into(), validity: Validity::False, doubt: Doubt::Unexplained, detail: "a cycle".into() };
     let verdict = verdict.with_checkers(vec![elle]).with_diagnostics(Diagnostics { system, ..Diagnostics::default() });
     let report = text(&run(), &verdict, &ops);
     let summary = report.lines().skip_while(|line| *line != "What failed:").skip(1).take_while(|line| !line.is_empty());
@@ -278,13 +281,18 @@ fn a_failed_run_never_reports_zero_anomalies() {
     assert!(text(&run(), &verdict, &ops).contains("Anomalies: 0"));
     let diagnostics = Diagnostics { system: vec!["n1 crashed".into(), "n2 crashed".into()], ..Diagnostics::default() };
     assert!(text(&run(), &verdict.clone().with_diagnostics(diagnostics), &ops).contains("Anomalies: 2"));
-    let knossos = Checker { name: "Knossos".into(), validity: Validity::False, detail: "3 <shards>".into() };
+    let knossos = Checker {
+        name: "Knossos".into(),
+        validity: Validity::False,
+        doubt: Doubt::Unexplained,
+        detail: "3 <shards>".into(),
+    };
     let verdict = verdict.with_checkers(vec![knossos]);
     let report = text(&run(), &verdict, &ops);
     for line in ["Result: FAIL", "Anomalies: 1", "Checkers:\n  Knossos        FAIL     3 <shards>\n"] {
         assert!(report.contains(line), "{report}");
     }
-    assert!(html(&run(), &verdict, &ops, &[]).unwrap().contains("Knossos<td class=FAIL>FAIL<td>3 &lt;shards&gt;"));
+    assert!(html(&run(), &verdict, &ops, &[]).contains("Knossos<td class=FAIL>FAIL<td>3 &lt;shards&gt;"));
 }
 
 #[test]
@@ -294,5 +302,5 @@ fn text_and_html_count_the_same_operations() {
     let ops = read_str(unchecked).unwrap();
     let verdict = judge(&ops, &Options::default()).unwrap();
     assert!(text(&run(), &verdict, &ops).contains("Operations: 1 (1/0/0)"));
-    assert!(html(&run(), &verdict, &ops, &[]).unwrap().contains("</small> 1: 1 ok, 0 fail, 0 info"));
+    assert!(html(&run(), &verdict, &ops, &[]).contains("</small> 1: 1 ok, 0 fail, 0 info"));
 }

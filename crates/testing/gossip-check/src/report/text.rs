@@ -22,6 +22,8 @@ const MAX_TRACES: usize = 3;
 /// The whole report, ending in a line break.
 pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let mut lines = head(run, verdict, ops);
+    let [_, ok, fail, info] = counts(ops);
+    lines.push(format!("Calls: {ok} succeeded, {fail} were rejected or failed, {info} have an unknown outcome"));
     lines.extend(run.origin().map(|(label, value)| format!("{label}: {value}")));
     let failures = failures(verdict);
     lines.extend(what_failed(&failures, ops));
@@ -31,7 +33,6 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     }
     lines.extend(checkers(&verdict.checkers));
     lines.extend(table(verdict));
-    lines.extend(verdict.reason.iter().flat_map(|reason| ["Notes:".to_owned(), format!("  {reason}")]));
     lines.push(longest_outage(&verdict.availability));
     lines.extend(recoveries(&verdict.availability).iter().map(|line| format!("  {line}")));
     if !run.stored {
@@ -39,15 +40,25 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     }
     lines.push("Reproduction:".to_owned());
     lines.push(format!("  {}", run.repro));
-    for (title, messages) in verdict.diagnostics.sections() {
+    for (title, messages) in verdict.remarks() {
         lines.extend([String::new(), format!("{title}:")]);
         lines.extend(messages.iter().map(|line| format!("  {line}")));
     }
+    lines.extend([String::new(), format!("Verdict: {}", conclusion(verdict))]);
     lines.iter().fold(String::new(), |mut text, line| {
         text.push_str(line.trim_end());
         text.push('\n');
         text
     })
+}
+
+/// The verdict, and for an unknown one its kind.
+fn conclusion(verdict: &Verdict) -> &'static str {
+    match verdict.validity {
+        Validity::Unknown if verdict.may_be_repeated() => "UNKNOWN (too little evidence; the run may be repeated)",
+        Validity::Unknown => "UNKNOWN (something is unexplained; a repeat does not clear it)",
+        other => other.word(),
+    }
 }
 
 /// Counts client operations: total, ok, failed and indeterminate.
@@ -101,7 +112,7 @@ fn linearizability(found: &Linearizability, anomalies: usize) -> Vec<String> {
 }
 
 fn checkers(checkers: &[Checker]) -> Vec<String> {
-    let row = |Checker { name, validity, detail }: &Checker| format!("  {name:<15}{:<9}{detail}", validity.word());
+    let row = |Checker { name, validity, detail, .. }: &Checker| format!("  {name:<15}{:<9}{detail}", validity.word());
     let title = checkers.first().map(|_| "Checkers:".to_owned());
     title.into_iter().chain(checkers.iter().map(row)).collect()
 }

@@ -77,12 +77,11 @@ impl Response<'_> {
 }
 
 impl Service {
-    /// Checks the outcome of the next entry, and applies the entry if it took effect. With `undo`, a wrong response
-    /// leaves the model unchanged.
+    /// Checks the outcome of the next entry, and applies the entry if it took effect.
     ///
     /// # Errors
     /// The difference from the model.
-    pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>, undo: bool) -> Checked {
+    pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>) -> Checked {
         let expected = self.expected(logged);
         match response {
             Response::Refusal(reason) => return refused(reason, &expected),
@@ -96,14 +95,7 @@ impl Service {
                 wrong(broken_by(why[0]), format!("the call succeeded, but must be rejected with {}", why[0]))
             }
             Expected::Repeated(_, first) => wrong("S5", format!("the call took effect again, after entry {first}")),
-            Expected::New => {
-                let before = undo.then(|| self.before(logged));
-                let checked = response.compare(&self.execute(logged));
-                if let Some(before) = before.filter(|_| checked.is_err()) {
-                    self.undo(logged, before);
-                }
-                checked
-            }
+            Expected::New => response.compare(&self.execute(logged)),
         }
     }
 }

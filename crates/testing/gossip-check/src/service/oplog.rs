@@ -38,7 +38,7 @@ fn retry(is_same: bool, answer: &Answer, index: u64) -> Expected {
 }
 
 #[derive(Clone, Debug)]
-struct OpLogEntry {
+pub(super) struct OpLogEntry {
     request: Request,
     answer: Answer,
     index: u64,
@@ -61,6 +61,8 @@ pub(super) struct OpLog {
     pub(super) run_operations: usize,
     item_changes: RecentChanges,
     per_shard: usize,
+    /// The responses that the last operation evicted, oldest first.
+    pub(super) evicted: Vec<OpLogEntry>,
 }
 
 impl OpLog {
@@ -72,6 +74,7 @@ impl OpLog {
             run_operations: 0,
             item_changes: RecentChanges::default(),
             per_shard,
+            evicted: Vec::new(),
         }
     }
 
@@ -90,6 +93,7 @@ impl OpLog {
     }
 
     pub(super) fn remember(&mut self, request: &Request, answer: &Answer, index: u64) {
+        self.evicted.clear();
         match request.mutation {
             Mutation::JoinPool { .. } | Mutation::LeavePool { .. } => return,
             Mutation::AddItems { .. } | Mutation::RemoveItems { .. } => {
@@ -99,10 +103,7 @@ impl OpLog {
         }
         let known = OpLogEntry { request: request.clone(), answer: answer.clone(), index };
         self.known.insert(request.op_id.clone(), known);
-        let owner = match (&request.mutation, answer) {
-            (_, Answer::Granted(grant)) => Some(&grant.shard),
-            (mutation, _) => mutation.shard().filter(|_| mutation.can_be_forgotten()),
-        };
+        let owner = owner(request, answer);
         self.run_operations += usize::from(owner.is_none() && request.mutation.shard().is_none());
         let Some(owner) = owner else { return };
         let ring = self.rings.entry(owner.clone()).or_default();
@@ -111,17 +112,34 @@ impl OpLog {
         while ring.answers.len() > self.per_shard || ring.bytes > ANSWER_BYTES {
             let Some((oldest, bytes)) = ring.answers.pop_front() else { break };
             ring.bytes -= bytes;
-            self.known.remove(&oldest);
+            self.evicted.extend(self.known.remove(&oldest));
         }
     }
 
-    /// Forgets the last operation, which was on this shard.
-    pub(super) fn undo(&mut self, op_id: &str, shard: &str) {
+    /// Forgets the last operation, which was on this shard, and restores the responses that it evicted.
+    pub(super) fn undo(&mut self, op_id: &str, shard: &str, evicted: Vec<OpLogEntry>) {
+        self.evict(op_id, shard);
+        let Some(ring) = self.rings.get_mut(shard) else { return };
+        for entry in evicted.into_iter().rev() {
+            ring.answers.push_front((entry.request.op_id.clone(), weight(&entry.answer)));
+            ring.bytes += weight(&entry.answer);
+            self.known.insert(entry.request.op_id.clone(), entry);
+        }
+    }
+
+    /// The shard and the log entry of a response that can be evicted.
+    pub(super) fn evictable(&self, op_id: &str) -> Option<(Id, u64)> {
+        let entry = self.known.get(op_id)?;
+        Some((owner(&entry.request, &entry.answer)?.clone(), entry.index))
+    }
+
+    /// Forgets one response about this shard.
+    pub(super) fn evict(&mut self, op_id: &str, shard: &str) {
         self.known.remove(op_id);
-        if let Some(ring) =
-            self.rings.get_mut(shard).filter(|ring| ring.answers.back().is_some_and(|(id, _)| **id == *op_id))
-        {
-            ring.bytes -= ring.answers.pop_back().map_or(0, |(_, bytes)| bytes);
+        let Some(ring) = self.rings.get_mut(shard) else { return };
+        let position = ring.answers.iter().rposition(|(id, _)| **id == *op_id);
+        if let Some((_, bytes)) = position.and_then(|position| ring.answers.remove(position)) {
+            ring.bytes -= bytes;
         }
     }
 
@@ -181,6 +199,14 @@ impl Mutation {
             Mutation::Claim { .. } => true,
             mutation => mutation.shard().is_some(),
         }
+    }
+}
+
+/// The shard among whose evictable responses this one is kept.
+fn owner<'a>(request: &'a Request, answer: &'a Answer) -> Option<&'a Id> {
+    match (&request.mutation, answer) {
+        (_, Answer::Granted(grant)) => Some(&grant.shard),
+        (mutation, _) => mutation.shard().filter(|_| mutation.can_be_forgotten()),
     }
 }
 

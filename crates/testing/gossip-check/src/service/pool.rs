@@ -109,7 +109,7 @@ impl Run {
             self.removing.remove(&item.shard);
             if !self.shards.contains_key(&item.shard) {
                 let root = item.root();
-                self.shards.insert(root.shard, Shard::new(root.range, fence, root.metadata));
+                self.insert_shard(root.shard, Shard::new(root.range, fence, root.metadata));
                 self.roots += 1;
                 self.deleted_shards = self.deleted_shards.saturating_sub(1);
             }
@@ -142,7 +142,7 @@ impl Run {
     }
 
     fn delete_shard(&mut self, name: &str) {
-        let Some(shard) = self.shards.remove(name) else { return };
+        let Some(shard) = self.remove_shard(name) else { return };
         self.deleted_fence = self.deleted_fence.max(shard.fence);
         self.deleted_shards += 1;
         self.roots -= 1;

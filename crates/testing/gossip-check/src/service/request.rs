@@ -58,7 +58,7 @@ pub struct QuotaChange {
 }
 
 /// A mutation request. A retry is equal to the original.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request {
     pub tenant: Id,
     pub run: Id,

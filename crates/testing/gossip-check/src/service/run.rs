@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use super::HashMap;
 use super::oplog::{ANSWERS, ITEM_ANSWERS, OpLog};
 use super::request::{
-    Answer, Bytes, Cursor, Expected, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView,
-    Status, Write,
+    Answer, Bytes, Cursor, Expected, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, RunView, Status,
+    Write,
 };
 use super::shape::ROOTS;
 use super::shard::{Moment, Shard};
@@ -49,6 +49,8 @@ pub struct Run {
     pub kind: Kind,
     pub status: Status,
     pub shards: BTreeMap<Id, Shard>,
+    /// The names of all shards that have not ended, and possibly of others. Most shards of a long run have ended.
+    unfinished: BTreeSet<Id>,
     /// The maximum number of live leases.
     pub limit: Option<u64>,
     pub retention_ms: Option<u64>,
@@ -67,7 +69,8 @@ pub struct Run {
     pub(super) deleted_shards: usize,
     pub(super) metadata_bytes: usize,
     pub(super) roots: u64,
-    children: u64,
+    /// The number of the next child of a split.
+    pub(crate) children: u64,
     pub(super) op_log: OpLog,
     /// The number of grants since the cluster level (format version) reached 1, and the sequence number of each
     /// shard's last grant.
@@ -95,6 +98,7 @@ impl Run {
             kind,
             status: if kind == Kind::Plain { Status::Open } else { Status::Active },
             shards: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
             limit: None,
             retention_ms: None,
             reasons: HashMap::default(),
@@ -129,26 +133,31 @@ impl Run {
 
     /// The number of live leases.
     pub fn leased(&self, at: Moment) -> u64 {
-        self.shards.values().filter(|shard| shard.live(at).is_some()).count() as u64
+        self.unfinished().filter(|(_, shard)| shard.live(at).is_some()).count() as u64
     }
 
     fn is_at_limit(&self, at: Moment) -> bool {
         self.limit.is_some_and(|limit| self.leased(at) >= limit)
     }
 
-    pub(super) fn children(&self) -> u64 {
-        self.children
+    /// The shards that have not ended, by name.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = (&Id, &Shard)> {
+        let shards = self.unfinished.iter().filter_map(|name| self.shards.get_key_value(name));
+        shards.filter(|(_, shard)| !shard.status.is_over())
     }
 
-    /// Undoes the last operation, which was on this shard.
-    pub(super) fn undo(&mut self, op_id: &str, name: Id, shard: Shard, children: u64) {
-        self.op_log.undo(op_id, &name);
-        let root = name.split('~').next().unwrap_or_default().to_owned();
-        for child in children..self.children {
-            self.shards.remove(&format!("{root}~{child}")[..]);
+    pub(super) fn insert_shard(&mut self, name: Id, shard: Shard) -> Option<Shard> {
+        if shard.status.is_over() {
+            self.unfinished.remove(&name);
+        } else {
+            self.unfinished.insert(name.clone());
         }
-        self.children = children;
-        self.shards.insert(name, shard);
+        self.shards.insert(name, shard)
+    }
+
+    pub(super) fn remove_shard(&mut self, name: &str) -> Option<Shard> {
+        self.unfinished.remove(name);
+        self.shards.remove(name)
     }
 
     /// Runs the checks in the order documented in `docs/reference/errors.md`.
@@ -211,6 +220,11 @@ impl Run {
             mutation => self.on_run(entry, mutation),
         };
         self.op_log.remember(request, &answer, entry.index);
+        if let Some(name) = request.mutation.shard()
+            && self.shards.get(name).is_some_and(|shard| shard.status.is_over())
+        {
+            self.unfinished.remove(name);
+        }
         self.expire(entry.at);
         answer
     }
@@ -238,7 +252,7 @@ impl Run {
             return Some(next.clone());
         }
         let given = entry.claimed.and_then(|name| self.shards.get_key_value(name));
-        given.or_else(|| self.shards.iter().find(free)).map(|(name, _)| name.clone())
+        given.or_else(|| self.unfinished().find(free)).map(|(name, _)| name.clone())
     }
 
     pub(super) fn grant(&mut self, entry: &Entry<'_>, name: &Id, worker: &Id, lease_ms: u64) -> Answer {
@@ -296,12 +310,12 @@ impl Run {
         let name: Id = format!("{root}~{}", self.children).into();
         self.children += 1;
         let child = Shard { cursor, ..Shard::new(range.clone(), entry.floor, metadata.clone()) };
-        self.shards.insert(name.clone(), child);
+        self.insert_shard(name.clone(), child);
         NewShard { shard: name, range }
     }
 
     fn refuses_on_run(&self, mutation: &Mutation) -> Option<Refusal> {
-        let unfinished = || self.shards.values().any(|shard| !shard.status.is_over());
+        let unfinished = || self.unfinished().next().is_some();
         self.status
             .refuses(mutation)
             .or_else(|| (*mutation == Mutation::CompleteRun && unfinished()).then_some("run-unfinished"))
@@ -311,10 +325,10 @@ impl Run {
         match mutation {
             Mutation::Register { shards, .. } => {
                 self.roots += shards.len() as u64;
-                let made = |root: &Root| {
-                    (root.shard.clone(), Shard::new(root.range.clone(), entry.floor, root.metadata.clone()))
-                };
-                self.shards.extend(shards.iter().map(made));
+                for root in shards {
+                    let shard = Shard::new(root.range.clone(), entry.floor, root.metadata.clone());
+                    self.insert_shard(root.shard.clone(), shard);
+                }
             }
             Mutation::FailRun { .. } | Mutation::CancelRun { .. } => {
                 self.shards.values_mut().for_each(Shard::cancel);

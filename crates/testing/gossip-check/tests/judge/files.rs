@@ -102,7 +102,7 @@ fn truncated_history_is_checked_up_to_its_end() {
             let (ops, verdict) = checked(&bytes).unwrap();
             let content = String::from_utf8_lossy(&bytes).into_owned();
             assert_eq!((ops.len(), verdict.validity), (4, expected), "{content}");
-            assert!(verdict.diagnostics.harness[0].contains("is truncated"), "{content}");
+            assert!(verdict.diagnostics.missing_evidence[0].contains("is truncated"), "{content}");
         }
     }
     let many = grants(1).into_iter().chain((30..9000).map(|i| {

@@ -2,6 +2,7 @@
 
 use gossip_check::history::read_str;
 use gossip_check::judge::Validity;
+use gossip_check::model::generate::under_partitions;
 use gossip_check::replay::replay;
 
 const SHARDS: usize = 40;
@@ -135,4 +136,13 @@ fn the_only_lost_grant_whose_retry_was_not_rejected_is_found_among_hundreds() {
         history.attempt(index, "acquire", request, "", &refusal);
     }
     assert_eq!(history.validity(), Validity::True);
+}
+
+#[test]
+#[ignore = "slow"]
+fn long_runs_with_retries_and_late_attempts_pass() {
+    for seed in 0..4 {
+        let found = replay(&under_partitions(seed, 100_000), true).unwrap().unwrap();
+        assert_eq!((found.broken, found.unsure), (vec![], vec![]), "seed {seed}");
+    }
 }

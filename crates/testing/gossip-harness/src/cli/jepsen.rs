@@ -1,5 +1,9 @@
 //! Commands for the Jepsen tier: `plan` before a run, and `judge` after it.
 
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
 use std::path::Path;
@@ -7,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
 use gossip_check::history::{self, Op, Recording, Value};
-use gossip_check::judge::{Checker, Diagnostics, Starvation, Validity, Violation};
+use gossip_check::judge::{Checker, Diagnostics, Doubt, Starvation, Validity, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 use serde::de::DeserializeOwned;
@@ -20,6 +24,7 @@ use crate::load::side_load::large_writes;
 use crate::record::result::{self, RunResult};
 use crate::record::store::Folder;
 use crate::run::mutants;
+use crate::run::node_load::NodeLoad;
 use crate::run::quiet::{self, Samples};
 use crate::run::runner::Run;
 use crate::run::starvation::{self, Measured, Monitor};
@@ -78,20 +83,21 @@ fn tuning_edn(tuning: &Tuning) -> String {
 
 /// Measures CPU starvation until standard input ends, and stores the result in a run's folder.
 pub(super) fn monitor(folder: &Path) -> Result<u8> {
-    let monitor = Monitor::start();
+    let monitor = Monitor::start(None);
     std::io::stdin().read_to_end(&mut Vec::new()).context("reading standard input")?;
-    let Measured { periods, delays } = monitor.finish();
+    let Measured { periods, delays, node_load } = monitor.finish();
     let folder = Folder::open(folder)?;
     folder.write(starvation::FILE, &serde_json::to_string(&periods)?)?;
     folder.write(starvation::DELAYS_FILE, &serde_json::to_string(&delays)?)?;
+    folder.write(starvation::LOAD_FILE, &serde_json::to_string(&node_load)?)?;
     Ok(0)
 }
 
-/// Reads a list that [`monitor`] stored. Runs of earlier releases have no such file.
-fn measured<T: DeserializeOwned>(folder: &Folder, file: &str) -> Result<Vec<T>> {
+/// Reads a file that [`monitor`] stored. Runs of earlier releases have no such file.
+fn measured<T: Default + DeserializeOwned>(folder: &Folder, file: &str) -> Result<T> {
     let path = folder.file(file);
     if !path.exists() {
-        return Ok(Vec::new());
+        return Ok(T::default());
     }
     let read = || Ok::<_, anyhow::Error>(serde_json::from_slice(&fs::read(&path)?)?);
     read().with_context(|| format!("reading {}", path.display()))
@@ -122,7 +128,7 @@ fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
 }
 
 /// The file that contains a run's options and the other checkers' findings.
-const NOTE: &str = "run.edn";
+pub(super) const NOTE: &str = "run.edn";
 
 struct RunMetadata(Value);
 
@@ -162,7 +168,13 @@ impl RunMetadata {
             Ok(Steps { planned: count("planned")?, executed: count("executed")?, ineffective: count("ineffective")? })
         };
         let rules = self.0.some("rules").map(|_| self.number("rules")).transpose()?;
+        let mut node_load: NodeLoad = measured(folder, starvation::LOAD_FILE)?;
+        for node in self.texts("nodes") {
+            // Only a node that shares the monitor's machine has this log.
+            node_load.add_log(&fs::read_to_string(folder.file(&node).join("cpu.log")).unwrap_or_default());
+        }
         Ok(Conditions {
+            node_load,
             rules: rules.map_or(Ok(Conditions::default().rules), u32::try_from)?,
             steps: self.0.some("steps").map(steps).transpose()?,
             replayed: self.flag("replayed?"),
@@ -187,10 +199,31 @@ impl RunMetadata {
             Ok(Checker {
                 name: history::name(entry.get("name")?).into_owned(),
                 validity,
+                doubt: if entry.flag("too-little-evidence?") { Doubt::TooLittleEvidence } else { Doubt::Unexplained },
                 detail: entry.text("detail")?,
             })
         };
         self.items("checkers").iter().map(checker).collect()
+    }
+
+    fn violated_by_checker(&self) -> BTreeMap<String, Vec<String>> {
+        let violated = |entry: &Value| {
+            Some((history::name(entry.get("name")?).into_owned(), RunMetadata(entry.clone()).texts("violated")))
+        };
+        self.items("checkers").iter().filter_map(violated).filter(|(_, ids)| !ids.is_empty()).collect()
+    }
+
+    /// The findings from outside the history.
+    fn diagnostics(&self) -> Result<Diagnostics> {
+        let mut diagnostics = Diagnostics { system: self.texts("violations"), ..Diagnostics::default() };
+        // The flag says that the crash was a failed SSH connection.
+        let of_crash =
+            if self.flag("retryable?") { &mut diagnostics.missing_evidence } else { &mut diagnostics.harness };
+        of_crash.extend(self.optional_text("crash")?.map(|crash| format!("the run crashed: {crash}")));
+        diagnostics.harness.extend(self.texts("doubts"));
+        diagnostics.notes = self.texts("notes");
+        diagnostics.notes.extend(self.optional_text("scan-skipped")?.map(|why| format!("scan not checked: {why}")));
+        Ok(diagnostics)
     }
 }
 
@@ -206,12 +239,12 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     let folder = Folder::open(path)?;
     let workload = note.text("workload")?;
     let nemesis = note.text("nemesis")?;
-    let crash = note.text("crash").ok();
+    let has_crashed = note.optional_text("crash")?.is_some();
     let history = folder.file("history.edn");
-    let recording = match &crash {
-        Some(_) if !history.exists() => Recording { ops: Vec::new(), truncated: None },
-        _ => history::load(&history)?,
-    };
+    let mut recording = if has_crashed && !history.exists() { Recording::default() } else { history::load(&history)? };
+    if has_crashed && !recording.ops.is_empty() {
+        recording.truncated.get_or_insert_with(|| "the run crashed".into());
+    }
     let ops = &recording.ops;
     let nodes = note.texts("nodes");
     // A workload or nemesis that exists only in Clojure names another one whose pass criteria apply.
@@ -224,10 +257,8 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         conditions: &note.conditions(&folder)?,
         zero_ms: note.number("zero-ms").unwrap_or(0),
     };
-    let mut diagnostics =
-        Diagnostics { system: note.texts("violations"), harness: note.texts("doubts"), notes: note.texts("notes") };
-    diagnostics.notes.extend(note.optional_text("scan-skipped")?.map(|reason| format!("scan not checked: {reason}")));
-    let mut found = criteria.judge(&recording, &mut diagnostics)?;
+    let mut diagnostics = note.diagnostics()?;
+    let mut found = criteria.judge(&recording, &mut diagnostics);
     let mut checkers = note.checkers()?;
     // Taken before the other checkers' findings are merged into the verdict.
     let own = found.own_checker();
@@ -235,20 +266,20 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     if !checkers.is_empty() {
         checkers.extend(own);
     }
-    let is_clean = ops.is_empty() || found.validity == Validity::True;
-    let starvation = starvation::in_history(&criteria.conditions.starved, criteria.zero_ms);
+    let starvation = criteria.conditions.starvation(criteria.zero_ms);
     for other in note.items("found") {
         let (id, violation) = finding(other, ops);
         match starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS).filter(|_| id == "S6") {
-            Some(explained) => diagnostics.harness.push(explained),
+            Some(explained) => diagnostics.missing_evidence.push(explained),
             None if id == "node" => diagnostics.system.push(format!("VIOLATION {id}: {}", violation.message)),
             None => found.add_violation(id, violation),
         }
     }
-    diagnostics.harness.splice(..0, crash.map(|crash| format!("the run crashed: {crash}")));
     let verdict = found.with_checkers(checkers).with_diagnostics(diagnostics);
+    verdict.ensure_conclusive()?;
     let info = RunInfo {
         title: "JEPSEN REPORT".into(),
+        tier: Some("Jepsen".into()),
         workload,
         nemesis,
         nodes: nodes.clone(),
@@ -261,8 +292,8 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         folder: note.optional_text("folder")?,
         stored: true,
     };
-    let retryable = note.flag("retryable?") && is_clean && verdict.validity != Validity::False;
-    let result = RunResult { retryable, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
+    let violated_by_checker = note.violated_by_checker();
+    let result = RunResult { violated_by_checker, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
     let zero = UNIX_EPOCH + Duration::from_millis(criteria.zero_ms);
     let log = |node: &String| {
         let lines = logs::timed_lines(&folder.file(node).join("gossip-worker.log"), zero);
@@ -279,7 +310,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     folder.write("report.txt", &report)?;
     folder.write("verdict.edn", &results_edn(&info, &verdict))?;
     folder.write(result::FILE, &result.to_json()?)?;
-    folder.write("report.html", &html(&info, &verdict, ops, &logs)?)?;
+    folder.write("report.html", &html(&info, &verdict, ops, &logs))?;
     if let Some(file) = result_file {
         let copy = RunResult { folder: Some(note.text("folder")?.into()), ..result };
         fs::write(&file, copy.to_json()?).with_context(|| format!("writing {file}"))?;
@@ -295,157 +326,4 @@ fn finding<'a>(other: &'a Value, ops: &[Op]) -> (&'a str, Violation) {
     at.sort_unstable();
     let last = at.last().and_then(|index| ops.get(usize::try_from(*index).ok()?));
     (text("id"), Violation { message: text("message").into(), time: last.map_or(0, |op| op.time), ops: at })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HISTORY: &str = r#"{:process 0 :type :invoke :f :register :value {:run "r" :shards [{:shard "s" :start nil :end nil}]} :time 1}
-{:process 0 :type :ok :f :register :value {:run "r" :shards [{:shard "s" :start nil :end nil}]} :time 2}
-"#;
-
-    /// The report and the verdict of a run whose `run.edn` ends with this text.
-    fn judged(more: &str) -> (String, String) {
-        let (report, verdict, _) = judged_with(Some(HISTORY), more);
-        (report, verdict)
-    }
-
-    fn judged_with(history: Option<&str>, more: &str) -> (String, String, RunResult) {
-        let folder = tempfile::tempdir().unwrap();
-        let workload = if more.contains(":criteria") { "full-lifecycle-in-clojure" } else { "full-lifecycle" };
-        let note = format!(
-            "{{:workload {workload:?} :nemesis \"kill-random-node\" :nodes [\"a\"] :seed 7 :concurrency 3 :digest \"d\" \
-             :command \"lein run test\" {more}}}"
-        );
-        history.inspect(|history| fs::write(folder.path().join("history.edn"), history).unwrap());
-        fs::write(folder.path().join(NOTE), note).unwrap();
-        fs::write(folder.path().join(starvation::FILE), r#"[{"from_ms": 5000, "to_ms": 9000, "slowdown": 4}]"#)
-            .unwrap();
-        let code = judge(folder.path()).unwrap();
-        let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
-        assert_eq!(code == 1, read("verdict.edn").starts_with("{:valid? false"), "the exit code reports the verdict");
-        assert!(read("report.html").contains("full-lifecycle"));
-        (read("report.txt"), read("verdict.edn"), serde_json::from_str(&read(result::FILE)).unwrap())
-    }
-
-    #[test]
-    fn findings_of_other_checkers_fail_the_run_and_appear_under_the_matching_check() {
-        assert!(judged("").0.contains("Result: UNKNOWN"));
-        for (id, row) in [("S1", "S1 Lease exclusivity"), ("L", "Valid history: no"), ("node", "VIOLATION node: seen")]
-        {
-            let (report, verdict) = judged(&format!(":found [{{:id {id:?} :message \"seen\" :at [1]}}]"));
-            assert!(report.contains("Result: FAIL") && report.contains(row) && report.contains("seen"), "{report}");
-            assert!(verdict.contains("seen"), "{verdict}");
-        }
-        assert!(judged(":violations [\"n1 ended by itself\"]").0.contains("Result: FAIL"));
-        assert!(judged(":doubts [\"no log of n1\"]").0.contains("no log of n1"));
-    }
-
-    #[test]
-    fn a_violation_with_an_id_of_its_own_has_a_trace() {
-        let (report, _) = judged(r#":found [{:id "P1" :message "seen" :at [1]}]"#);
-        assert!(report.contains(":ok     register r\n    ↑ VIOLATION W: P1: seen"), "{report}");
-        assert!(!report.contains("Node failures"), "{report}");
-    }
-
-    #[test]
-    fn each_checker_is_listed_and_can_fail_the_run() {
-        let checkers = r#":checkers [{:name "Knossos" :valid? false :detail "2 shards"} {:name "Elle" :valid? :unknown :detail "timed out"}]"#;
-        let (report, _, result) = judged_with(Some(HISTORY), checkers);
-        for line in
-            ["Result: FAIL", "  Knossos        FAIL     2 shards", "  Elle           UNKNOWN  timed out", "\n  wgl "]
-        {
-            assert!(report.contains(line), "{report}");
-        }
-        assert!(result.reasons.contains(&"Elle unknown: timed out".to_owned()), "{result:?}");
-    }
-
-    #[test]
-    fn the_result_names_the_checkers_that_failed_on_their_own() {
-        let failed = |more: &str| judged_with(Some(HISTORY), more).2.failed_checkers;
-        let checkers =
-            r#":checkers [{:name :watches :valid? false :detail ""} {:name "Elle" :valid? true :detail ""}]"#;
-        let found = r#":found [{:id "S1" :message "seen" :at [1]}]"#;
-        assert_eq!(failed(""), [""; 0]);
-        assert_eq!(failed(&format!("{checkers} {found}")), ["watches"]);
-        assert_eq!(failed(&format!(r#"{checkers} :violations ["n1 ended by itself"]"#)), ["watches", "nodes"]);
-        let grant = |fence: u32| {
-            let request =
-                format!(r#":process 0 :f :acquire :time 3 :value {{:shard "s" :worker "w{fence}" :op-id "{fence}""#);
-            format!("{{:type :invoke {request}}}}}\n{{:type :ok {request} :fence {fence}}}}}\n")
-        };
-        assert_eq!(judged_with(Some(&(grant(2) + &grant(1))), "").2.failed_checkers, ["wgl"]);
-    }
-
-    #[test]
-    fn the_result_counts_the_checks_of_linearizability() {
-        let request = r#":process 0 :f :acquire :time 3 :value {:run "r" :shard "s" :worker "w" :op-id "1""#;
-        let history = format!("{HISTORY}{{:type :invoke {request}}}}}\n{{:type :ok {request} :fence 1}}}}\n");
-        let checks = judged_with(Some(&history), "").2.checks;
-        assert!(checks["L"] > 0, "{checks:?}");
-    }
-
-    #[test]
-    fn run_edn_selects_the_criteria_and_whether_a_scan_is_required() {
-        let reasons = |more: &str| judged_with(Some(HISTORY), more).2.reasons.join("\n");
-        assert!(reasons("").contains("delete-run") && !reasons("").contains("S9"));
-        let light = reasons(r#":criteria "shard-acquisition" :scan? true"#);
-        assert!(
-            light.contains("S9 unknown") && !light.contains("delete-run") && !light.contains("strand-page"),
-            "{light}"
-        );
-        assert!(judged(r#":scan-skipped "no shared folder""#).0.contains("no shared folder"));
-    }
-
-    #[test]
-    fn starvation_excuses_only_a_missed_deadline() {
-        let verdict = |id: &str| {
-            judged_with(Some(HISTORY), &format!(r#":zero-ms 6000 :found [{{:id "{id}" :message "seen" :at [1]}}]"#))
-                .2
-                .verdict
-        };
-        assert_eq!((verdict("S6"), verdict("S1")), (result::Status::Unknown, result::Status::Fail));
-    }
-
-    #[test]
-    fn a_crashed_run_is_retryable_only_if_nothing_points_at_the_service() {
-        use result::Status::{Fail, Unknown};
-        let ssh = r#":crash "n1 is not reached" :retryable? true"#;
-        for (history, note, expected) in [
-            (None, ssh.to_owned(), (Unknown, true)),
-            (None, r#":crash "n1 did not serve""#.to_owned(), (Unknown, false)),
-            (None, format!(r#"{ssh} :violations ["n1 ended by itself"]"#), (Fail, false)),
-            (Some(HISTORY), ssh.to_owned(), (Unknown, false)),
-        ] {
-            let (report, _, result) = judged_with(history, &note);
-            assert_eq!((result.verdict, result.retryable), expected, "{report}");
-            assert!(report.contains("the run crashed: n1 "), "{report}");
-        }
-    }
-
-    #[test]
-    fn judging_a_run_again_keeps_the_result_file_of_a_later_run() {
-        let folder = tempfile::tempdir().unwrap();
-        let result_file = folder.path().join("latest.json");
-        let note = format!(
-            r#"{{:workload "full-lifecycle" :nemesis "none" :nodes ["n1"] :concurrency 1 :seed 1 :digest "d"
-                :command "lein run test" :crash "no node started" :folder "store/1" :result-file {result_file:?}}}"#
-        );
-        fs::write(folder.path().join(NOTE), note).unwrap();
-        let code = judge(folder.path()).unwrap();
-        assert!(fs::read_to_string(&result_file).unwrap().contains("store/1"));
-
-        fs::write(&result_file, "a later result").unwrap();
-        assert_eq!(judge(folder.path()).unwrap(), code);
-        assert_eq!(fs::read_to_string(&result_file).unwrap(), "a later result");
-    }
-
-    #[test]
-    fn a_missing_key_in_run_edn_is_named_in_the_error() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(format!("{:#}", judge(folder.path()).unwrap_err()).contains(NOTE));
-        fs::write(folder.path().join(NOTE), "{:workload \"full-lifecycle\"}").unwrap();
-        assert!(format!("{:#}", judge(folder.path()).unwrap_err()).contains(":nemesis is missing"));
-    }
 }

@@ -14,7 +14,7 @@ use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::signals::stop_signal;
-use super::{print_outcome, refuse};
+use super::{jepsen, print_outcome, refuse};
 use crate::run::runner;
 
 /// The options of `serve`.
@@ -30,6 +30,9 @@ pub struct ServeArgs {
 
 /// Checks a stored run again with this build, and rewrites its reports.
 pub(super) fn analyze(folder: &Path) -> Result<u8> {
+    if folder.join(jepsen::NOTE).exists() {
+        return Ok(jepsen::judge(folder).unwrap_or_else(|error| refuse(&format!("{error:#}"))));
+    }
     let outcome = match runner::analyze(folder) {
         Ok(outcome) => outcome,
         Err(error) => return Ok(refuse(&format!("{error:#}"))),

@@ -21,7 +21,7 @@ use self::members::Membership;
 use super::certs::Certs;
 use super::{Environment, Points, Port, Process, Tuning, Watchdog, Wiring};
 use crate::cluster::logs;
-use crate::cluster::machine::{Machine, is_resource_error};
+use crate::cluster::machine::Machine;
 use crate::faults::power_loss::{self, Disk};
 use crate::faults::schedule::{Skew, node_name};
 
@@ -36,6 +36,11 @@ pub struct NodeEnded {
     /// The resource that was exhausted on the machine, if any.
     pub lack: Option<String>,
 }
+
+/// Nodes were running, but did not serve in time.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NotServing(String);
 
 /// How long a node may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -105,6 +110,8 @@ pub struct Cluster {
     pub tls: Option<Tls>,
     /// The nodes that did not stop in time.
     pub stop_timeouts: Vec<String>,
+    /// It knows the nodes' processes.
+    pub watchdog: Arc<Watchdog>,
     certs: Option<Certs>,
     plan: Plan,
     /// A client that bypasses the proxies, so that the harness's own requests do not count as effects of a fault.
@@ -112,7 +119,8 @@ pub struct Cluster {
     /// The membership changes that succeeded.
     changes: Vec<Change>,
     deaths: Vec<String>,
-    machine: Machine,
+    /// The resources that the nodes depend on.
+    pub machine: Machine,
     /// The resource that was exhausted on the machine when a node exited.
     lack: Option<String>,
     // Deleted when the cluster is dropped.
@@ -179,6 +187,7 @@ impl Cluster {
             points,
             tls,
             stop_timeouts: Vec::new(),
+            watchdog,
             certs,
             plan,
             client,
@@ -294,7 +303,7 @@ impl Cluster {
                 let late = describe_unready(&late);
                 self.lack = self.lack.take().or_else(|| self.machine.lack(false));
                 let why = self.lack.as_ref().map(|lack| format!(" ({lack})")).unwrap_or_default();
-                bail!("not serving within {limit:?}: {late}{why}");
+                bail!(NotServing(format!("not serving within {limit:?}: {late}{why}")));
             }
             sleep(Duration::from_millis(50)).await;
         }
@@ -320,11 +329,7 @@ impl Cluster {
             // A removed node is expected to exit. If it panics, its log shows that.
             let Some(death) = node.process.take_death().filter(|_| !node.is_out()) else { continue };
             if self.lack.is_none() {
-                self.lack = if is_resource_error(&death) {
-                    Some(death.clone())
-                } else {
-                    self.machine.lack(death.contains("signal: 9"))
-                };
+                self.lack = self.machine.lack(death.ends_with("(SIGKILL)"));
             }
             self.deaths.push(death);
         }

@@ -1,23 +1,7 @@
-//! Detects exhausted disk space, memory and file descriptors. A node that exits for such a reason is not a failure of the service.
+//! Measures whether disk space or memory has run out. What a node logs about that proves nothing.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// The operating system's messages for exhausted resources.
-const LACKS: [&str; 7] = [
-    "disk full: ",
-    "No space left on device",
-    "Disk quota exceeded",
-    "Read-only file system",
-    "Too many open files",
-    "Cannot allocate memory",
-    "memory allocation of",
-];
-
-/// Whether a log line reports an exhausted resource.
-pub fn is_resource_error(line: &str) -> bool {
-    LACKS.iter().any(|lack| line.contains(lack))
-}
 
 /// The resources of this machine that nodes depend on.
 #[derive(Clone, Debug)]
@@ -76,13 +60,5 @@ mod tests {
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         let lack = Machine::now(vec![folder.path().into(), "/proc".into()]).lack(false).unwrap();
         assert!(lack.starts_with("/proc cannot be written"), "{lack}");
-    }
-
-    #[test]
-    fn resource_errors_are_distinguished_from_other_errors() {
-        assert!(is_resource_error("gossip-worker: disk full: 12 bytes free"));
-        assert!(is_resource_error("gossip-worker: opening the store: No space left on device (os error 28)"));
-        assert!(is_resource_error("thread 'main' panicked: Too many open files (os error 24)"));
-        assert!(!is_resource_error("gossip-worker: checksum mismatch"));
     }
 }

@@ -5,12 +5,13 @@
 //!
 //! A faulty `gossipctl` may leave commands behind, in sessions of their own. An inherited variable identifies them.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
 
@@ -43,6 +44,7 @@ done
 pub struct Watchdog {
     child: Child,
     pipe: Mutex<Option<ChildStdin>>,
+    processes: Mutex<BTreeSet<u32>>,
 }
 
 impl Watchdog {
@@ -61,16 +63,23 @@ impl Watchdog {
             .spawn()
             .context("starting the watchdog (sh)")?;
         let pipe = Mutex::new(child.stdin.take());
-        Ok(Watchdog { child, pipe })
+        Ok(Watchdog { child, pipe, processes: Mutex::default() })
+    }
+
+    /// The ids of the registered processes.
+    pub fn processes(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.processes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers a process to be killed when the harness exits.
     pub fn add(&self, pid: u32) {
+        self.processes().insert(pid);
         self.send("add", pid);
     }
 
     /// Unregisters a process that has exited, because its id may be reused.
     pub fn remove(&self, pid: u32) {
+        self.processes().remove(&pid);
         self.send("del", pid);
     }
 

@@ -5,12 +5,15 @@ use std::path::PathBuf;
 
 use gossip_check::availability::Outage;
 use gossip_check::history::Op;
-use gossip_check::judge::{Checker, Validity, Verdict};
+use gossip_check::judge::{Checker, Doubt, Validity, Verdict};
 use gossip_check::report::{RunInfo, failed_properties, injected_faults, passed_checks, substitutes};
 use serde::{Deserialize, Serialize};
 
 /// The file's name in a run's folder.
 pub const FILE: &str = "result.json";
+
+/// The number of reasons of each kind that a result lists. The report has all.
+const MAX_REASONS: usize = 20;
 
 /// A verdict, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -66,7 +69,7 @@ pub struct CheckerResult {
 
 impl From<&CheckerResult> for Checker {
     fn from(CheckerResult { name, verdict, detail }: &CheckerResult) -> Self {
-        Checker { name: name.clone(), validity: (*verdict).into(), detail: detail.clone() }
+        Checker { name: name.clone(), validity: (*verdict).into(), doubt: Doubt::Unexplained, detail: detail.clone() }
     }
 }
 
@@ -91,6 +94,9 @@ pub struct RunResult {
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
     pub failed_checkers: Vec<String>,
+    /// For each of Jepsen's checkers that reported violations itself, their ids.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub violated_by_checker: BTreeMap<String, Vec<String>>,
     /// The main properties whose row in the report says FAIL.
     #[serde(default)]
     pub failed_properties: Vec<String>,
@@ -119,7 +125,10 @@ pub struct RunResult {
     pub coverage: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.
     pub reasons: Vec<String>,
-    /// The harness failed before a verdict, and there is no evidence of a bug in the service. Only such a run may be retried.
+    /// What the run saw, and could neither explain nor show to be a violation.
+    #[serde(default)]
+    pub unexplained: Vec<String>,
+    /// The verdict is unknown only because of too little evidence. Only such a run may be repeated.
     pub retryable: bool,
     /// The run's folder. Set only in the copy that `--result-file` writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -152,8 +161,10 @@ impl RunResult {
             reasons: reasons(verdict, &violated),
             violated,
             failed_checkers: failed_checkers(&checkers, &verdict.diagnostics.system),
+            violated_by_checker: BTreeMap::new(),
             failed_properties: failed_properties(verdict),
-            retryable: false,
+            unexplained: verdict.doubts(Doubt::Unexplained),
+            retryable: verdict.may_be_repeated(),
             folder: None,
         }
     }
@@ -191,15 +202,9 @@ fn violated(verdict: &Verdict) -> Vec<String> {
 
 fn reasons(verdict: &Verdict, violated: &[String]) -> Vec<String> {
     let mut reasons = violated.to_vec();
-    for check in verdict.checks.iter().filter(|check| check.required && check.validity == Validity::Unknown) {
-        reasons.push(format!("{} unknown: {}", check.id.id(), check.note.as_deref().unwrap_or("nothing to check")));
-    }
-    let search = verdict.linearizability.as_ref().filter(|search| search.validity == Validity::Unknown);
-    reasons.extend(search.and_then(|search| search.note.as_ref()).map(|note| format!("L unknown: {note}")));
-    let undecided = verdict.checkers.iter().filter(|checker| checker.validity == Validity::Unknown);
-    reasons.extend(undecided.map(|checker| format!("{} unknown: {}", checker.name, checker.detail)));
-    reasons.extend(verdict.reason.clone());
     reasons.extend(verdict.diagnostics.system.iter().take(1).cloned());
-    reasons.extend(verdict.diagnostics.harness.iter().take(1).map(|line| format!("harness: {line}")));
+    for kind in [Doubt::Unexplained, Doubt::TooLittleEvidence] {
+        reasons.extend(verdict.doubts(kind).into_iter().take(MAX_REASONS));
+    }
     reasons
 }

@@ -13,6 +13,11 @@ use crate::load::workload::Kind;
 use crate::load::{job, lock, scan};
 use crate::record::result::{CONTRACT, DIGEST, RunResult};
 
+/// The rows of Jepsen's checkers in a report.
+const KNOSSOS: &str = "Knossos";
+const ELLE: &str = "Elle";
+const CLOJURE: &str = "Clojure S1-S4";
+
 /// A planted bug, the run that catches it, and the expected violation.
 #[derive(Clone, Copy, Debug)]
 pub struct Planted {
@@ -26,6 +31,8 @@ pub struct Planted {
     pub violates: &'static [&'static str],
     /// For a bug of [`OF_PROPERTIES`], the property whose row must fail.
     pub property: Option<&'static str>,
+    /// The checkers in Clojure whose own rows must fail, each with the guarantee that it must report.
+    pub checkers: &'static [(&'static str, &'static str)],
     /// Whether `make test-all` checks that this bug is caught.
     pub always: bool,
     /// The seed that last caught the bug locally, if it was not the first of the search. It is tried first.
@@ -49,6 +56,19 @@ impl Planted {
         let fails_its_row =
             self.property.is_none_or(|property| result.failed_properties.iter().any(|id| id == property));
         fails_its_row && result.violated.iter().any(|id| self.violates.contains(&id.as_str()))
+    }
+
+    /// The [`Planted::checkers`] that did not find the bug themselves in a Jepsen run.
+    pub fn silent_checkers(&self, result: &RunResult) -> Vec<&'static str> {
+        let has_found = |checker: &str, id: &str| {
+            result.violated_by_checker.get(checker).is_some_and(|ids| ids.iter().any(|found| found == id))
+        };
+        self.checkers.iter().filter(|(checker, id)| !has_found(checker, id)).map(|(checker, _)| *checker).collect()
+    }
+
+    /// The same bug, which these checkers must find in Jepsen.
+    const fn failing(self, checkers: &'static [(&'static str, &'static str)]) -> Planted {
+        Planted { checkers, ..self }
     }
 
     /// Whether the Jepsen tier must catch this bug too.
@@ -83,6 +103,7 @@ const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'s
         nemesis,
         violates,
         property: None,
+        checkers: &[],
         always: false,
         failing_seed: None,
         min_time_limit: 0,
@@ -129,7 +150,8 @@ fn restarts_between_retries(schedule: &Schedule) -> bool {
 
 /// All planted bugs that the local tests must catch.
 pub const ALL: &[Planted] = &[
-    always(row("acquire-ignores-live-lease", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S1", "L"])),
+    always(row("acquire-ignores-live-lease", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S1", "L"]))
+        .failing(&[(KNOSSOS, "L"), (CLOJURE, "S1")]),
     always(row("fence-unchecked", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S2", "L"])),
     always(row("done-is-acquirable", Kind::ShardAcquisition, Nemesis::None, &["S3", "L"])),
     always(row("split-drops-boundary", Kind::SplitCorrectness, Nemesis::None, &["S4"])),
@@ -152,7 +174,7 @@ pub const ALL: &[Planted] = &[
     row("op-log-after-lease", Kind::CheckpointFence, Nemesis::None, &["S5"]),
     row("cursor-moves-back", Kind::CheckpointFence, Nemesis::None, &["S7", "L"]),
     row("cursor-leaves-range", Kind::SplitCorrectness, Nemesis::None, &["S7", "L"]),
-    row("release-forgets-cursor", Kind::CheckpointFence, Nemesis::None, &["S7", "S8", "L"]),
+    row("release-forgets-cursor", Kind::CheckpointFence, Nemesis::None, &["S7", "S8", "L"]).failing(&[(ELLE, "L")]),
     row("ack-before-sync", Kind::CrashRecovery, Nemesis::KillRandomNode, &["S8", "S2", "L"]),
     row("ack-before-commit", Kind::FullPartition, Nemesis::PartitionRandomHalves, &["S8", "S2", "L"]),
     // The node detects that acknowledged entries are missing, and stops.
@@ -223,11 +245,11 @@ const fn of_property(property: &'static str, name: &'static str, violates: &'sta
 /// For each main property of the report, a bug that fails its row in Jepsen's default run.
 pub const OF_PROPERTIES: &[Planted] = &[
     of_property("linearizability", "stale-read", &["L", "S2", "S7", "S8"]),
-    of_property("fences", "fence-unchecked", &["S2"]),
+    of_property("fences", "fence-unchecked", &["S2"]).failing(&[(CLOJURE, "S2")]),
     of_property("gossip-convergence", "gossip-ignores-updates", &["G1"]),
     of_property("gossip-speed", "gossip-too-rare", &["G2"]),
-    of_property("terminal-states", "done-is-acquirable", &["S3"]),
-    of_property("split-coverage", "split-drops-boundary", &["S4"]),
+    of_property("terminal-states", "done-is-acquirable", &["S3"]).failing(&[(CLOJURE, "S3")]),
+    of_property("split-coverage", "split-drops-boundary", &["S4"]).failing(&[(CLOJURE, "S4")]),
     of_property("exactly-once", "scan-resumes-one-key-late", &["S9"]),
     of_property("secrets", "scan-drops-last-finding", &["S9"]),
 ];
@@ -299,6 +321,15 @@ mod tests {
     fn each_main_property_has_a_bug() {
         let properties: Vec<&str> = OF_PROPERTIES.iter().filter_map(|row| row.property).collect();
         assert_eq!(properties, gossip_check::report::MAIN_PROPERTIES);
+    }
+
+    #[test]
+    fn each_checker_of_jepsen_has_a_bug_that_it_must_find_itself() {
+        let bugs = ALL.iter().filter(|bug| bug.is_for_jepsen()).chain(OF_PROPERTIES);
+        let required: Vec<_> = bugs.flat_map(|bug| bug.checkers).collect();
+        for row in ["S1", "S2", "S3", "S4"].map(|id| (CLOJURE, id)).into_iter().chain([(KNOSSOS, "L"), (ELLE, "L")]) {
+            assert!(required.contains(&&row), "{row:?}");
+        }
     }
 
     #[test]

@@ -21,7 +21,6 @@ use tokio::sync::watch;
 use self::results::{Store, StoredRun, Times};
 use self::stage::Stage;
 use crate::cluster::logs;
-use crate::cluster::machine::is_resource_error;
 use crate::cluster::{Cluster, Node, NodeEnded, Plan};
 use crate::faults::schedule::{self, Schedule};
 use crate::load::gate::PauseBarrier;
@@ -141,25 +140,29 @@ impl Run {
         let recorder = Recorder::start();
         let wall = std::time::SystemTime::now();
         let mut store = Store::begin(self, &folder, &recorder, wall);
-        let monitor = Monitor::start();
+        let monitor = Monitor::start(Some(cluster.watchdog.clone()));
         let mut stage = Stage::new(self, cluster, recorder, folder.path());
         let measured = stage.play(stop.clone(), progress).await;
         if *stop.borrow() {
             // An incomplete run must not be reported as valid.
-            stage.diagnostics.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
+            stage
+                .diagnostics
+                .missing_evidence
+                .push(format!("interrupted before the time limit of {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
         let (coverage, mut checkers) = (stage.coverage.clone(), std::mem::take(&mut stage.checkers));
         let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
         store.put("executed.edn", Ok(executed.to_edn()));
         diagnostics.notes.push(format!("tuning: {}", spec.local_tuning()));
-        let Measured { periods: starved, delays } = monitor.finish();
-        let starvation = starvation::in_history(&starved, starvation::unix_ms(wall));
+        let Measured { periods: starved, delays, node_load } = monitor.finish();
+        let starvation = starvation::in_history(&starved, &node_load, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
+        let mut node_failures = cluster.deaths().to_vec();
         for (time, missed) in missed_deadlines {
             match starvation.explain(&missed, time, Starvation::RECOVERY_NS) {
-                Some(explained) => diagnostics.harness.push(explained),
-                None => diagnostics.system.push(missed),
+                Some(explained) => diagnostics.missing_evidence.push(explained),
+                None => node_failures.push(missed),
             }
         }
         let ops = recorder.history();
@@ -174,13 +177,18 @@ impl Run {
             tokio::task::block_in_place(|| at_rest::check_databases(&cluster.nodes, &logs, &mut checkers));
         }
         let coverage = coverage.counts(&ops);
-        store.conditions =
-            Conditions { steps, starved, delays, events: events.counts(), coverage, checkers, ..self.conditions() };
-        diagnostics.system.extend(cluster.deaths().iter().cloned());
-        check_logs(spec.nodes, &folder, &mut diagnostics);
-        if let Some(lack) = cluster.lack() {
-            excuse(&mut diagnostics, lack);
-        }
+        store.conditions = Conditions {
+            steps,
+            starved,
+            delays,
+            node_load,
+            events: events.counts(),
+            coverage,
+            checkers,
+            ..self.conditions()
+        };
+        node_failures.extend(check_logs(spec.nodes, &folder, &mut diagnostics));
+        add_node_failures(&mut diagnostics, node_failures, cluster.lack());
         let seconds = measured.unwrap_or_else(|error| {
             diagnostics.harness.push(format!("{error:#}"));
             spec.time_limit as f64
@@ -189,7 +197,7 @@ impl Run {
         store.end(self, &diagnostics, times);
         // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
         tokio::task::block_in_place(|| {
-            let mut outcome = store.judge(self, &Recording { ops, truncated: None }, diagnostics, times)?;
+            let mut outcome = store.judge(self, &Recording { ops, ..Recording::default() }, diagnostics, times)?;
             if outcome.validity == Validity::False {
                 let errors = cluster.nodes.iter().filter_map(|node| node.archive_data(folder.path()).err());
                 outcome.unwritten.extend(errors.map(|error| format!("{error:#}")));
@@ -201,15 +209,14 @@ impl Run {
     /// Reports a node that exited before the load as a failure of the service.
     fn never_served(&self, folder: &Folder, error: anyhow::Error) -> Result<Outcome> {
         let Some(ended) = error.downcast_ref::<NodeEnded>() else { return Err(error) };
-        let mut diagnostics = Diagnostics { system: vec![format!("{error:#}")], ..Diagnostics::default() };
-        check_logs(self.spec.nodes, folder, &mut diagnostics);
-        if let Some(lack) = &ended.lack {
-            excuse(&mut diagnostics, lack.clone());
-        }
+        let mut diagnostics = Diagnostics::default();
+        let mut failures = vec![format!("{error:#}")];
+        failures.extend(check_logs(self.spec.nodes, folder, &mut diagnostics));
+        add_node_failures(&mut diagnostics, failures, ended.lack.clone());
         let times = Times::new(0.0, std::time::SystemTime::now());
         let mut store = Store::begin(self, folder, &Recorder::start(), std::time::SystemTime::now());
         store.end(self, &diagnostics, times);
-        store.judge(self, &Recording { ops: Vec::new(), truncated: None }, diagnostics, times)
+        store.judge(self, &Recording::default(), diagnostics, times)
     }
 
     /// Creates a caller with its own connections, process numbers and random streams.
@@ -307,7 +314,8 @@ pub fn analyze(folder: &Path) -> Result<Outcome> {
     let StoredRun { run, mut diagnostics, times, conditions, ended } = results::read_stored_run(&folder)?;
     let mut recording = results::read_history(&folder)?;
     if !ended {
-        check_logs(run.spec.nodes, &folder, &mut diagnostics);
+        let bad_lines = check_logs(run.spec.nodes, &folder, &mut diagnostics);
+        diagnostics.system.extend(bad_lines);
         recording
             .truncated
             .get_or_insert_with(|| "the harness was killed before the run finished, or its disk was full".into());
@@ -335,29 +343,29 @@ struct Shared {
     over: watch::Sender<bool>,
 }
 
-/// Collects the panics and errors in the nodes' logs. Exhausted resources count as harness errors.
-fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) {
+/// Returns the panics and errors in the nodes' logs.
+fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> Vec<String> {
+    let mut bad = Vec::new();
     for name in (0..nodes).map(schedule::node_name) {
-        let (lines, count) = match logs::bad_lines(&folder.file(&format!("{name}.log"))) {
-            Ok(found) => found,
-            Err(error) => {
-                diagnostics.harness.push(format!("{error:#}"));
-                continue;
+        match logs::bad_lines(&folder.file(&format!("{name}.log"))) {
+            Ok((lines, count)) => {
+                bad.extend(lines.iter().map(|line| format!("{name}.log:{line}")));
+                bad.extend((count > lines.len()).then(|| format!("{name}.log: {} more", count - lines.len())));
             }
-        };
-        let kept = lines.len();
-        let (lacks, bad): (Vec<String>, Vec<String>) = lines.into_iter().partition(|line| is_resource_error(line));
-        diagnostics.harness.extend(lacks.iter().map(|line| format!("{name}.log:{line}")));
-        diagnostics.system.extend(bad.iter().map(|line| format!("{name}.log:{line}")));
-        if count > kept && !bad.is_empty() {
-            diagnostics.system.push(format!("{name}.log: {} more", count - kept));
+            Err(error) => diagnostics.harness.push(format!("{error:#}")),
         }
     }
+    bad
 }
 
-/// If the machine ran out of a resource, reports the other failures as harness problems instead of failures in the
-/// service.
-fn excuse(diagnostics: &mut Diagnostics, lack: String) {
-    diagnostics.harness.push(format!("{OUT_OF_RESOURCES}: {lack}"));
-    diagnostics.harness.append(&mut diagnostics.system);
+/// Failures of nodes are violations, unless the harness measured that a resource had run out. They are then unexplained,
+/// because the nodes may have used it up.
+fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<String>, lack: Option<String>) {
+    match lack {
+        Some(lack) => {
+            diagnostics.harness.push(format!("{OUT_OF_RESOURCES}: {lack}"));
+            diagnostics.harness.extend(failures);
+        }
+        None => drop(diagnostics.system.splice(..0, failures)),
+    }
 }

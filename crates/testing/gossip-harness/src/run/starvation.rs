@@ -1,9 +1,11 @@
-//! Measures whether the machine is starved of CPU, in which case a missed deadline is not the service's fault.
+//! Measures whether other programs starve the machine of CPU, in which case a missed deadline is not the service's fault.
 //!
-//! A thread regularly computes for a few milliseconds, and compares the CPU time that it got with the time that passed.
+//! A thread regularly computes for a few milliseconds, and compares the CPU time that it got with the time that passed. The
+//! part of a delay that the [nodes' own load](NodeLoad) caused does not count.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -11,6 +13,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use gossip_check::judge::Starvation;
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
+
+use crate::cluster::Watchdog;
+use crate::run::node_load::NodeLoad;
 
 /// The CPU time of one sample. Longer than a scheduler's time slice, so that the thread has to queue for a core.
 const BURST: Duration = Duration::from_millis(10);
@@ -33,6 +38,8 @@ const LONG_DELAY: Duration = Duration::from_millis(50);
 
 /// The file in which the Jepsen tier stores the delays.
 pub const DELAYS_FILE: &str = "delays.json";
+/// The file in which the Jepsen tier stores a [`NodeLoad`], to which the logs of its nodes are added.
+pub const LOAD_FILE: &str = "node-load.json";
 /// The file in which the Jepsen tier stores the periods.
 pub const FILE: &str = "starvation.json";
 
@@ -56,25 +63,39 @@ pub fn unix_ms(time: SystemTime) -> u64 {
 }
 
 /// An interval on the clock of a history that began at `zero_ms`.
-pub fn interval([from_ms, to_ms]: [u64; 2], zero_ms: u64) -> RangeInclusive<i64> {
+fn interval([from_ms, to_ms]: [u64; 2], zero_ms: u64) -> RangeInclusive<i64> {
     let nanos = |ms: u64| (ms as i64).saturating_sub(zero_ms as i64).saturating_mul(1_000_000);
     nanos(from_ms)..=nanos(to_ms)
 }
 
 /// The periods on the clock of a history that began at `zero_ms`.
-pub fn in_history(periods: &[Period], zero_ms: u64) -> Starvation {
+pub fn in_history(periods: &[Period], load: &NodeLoad, zero_ms: u64) -> Starvation {
     let without_stalls = periods.iter().filter(|period| period.stalls.is_empty());
     Starvation {
         periods: without_stalls.map(|period| interval([period.from_ms, period.to_ms], zero_ms)).collect(),
-        stalls: periods.iter().flat_map(stalls).map(|stall| interval(stall, zero_ms)).collect(),
+        stalls: periods.iter().flat_map(|period| stalls(period, load)).map(|stall| interval(stall, zero_ms)).collect(),
     }
+}
+
+/// The delays that other programs caused for the most part, on the clock of a history that began at `zero_ms`.
+pub fn delays_in_history(delays: &[[u64; 2]], load: &NodeLoad, zero_ms: u64) -> Vec<RangeInclusive<i64>> {
+    delays.iter().filter(|delay| load.share(**delay) < 0.5).map(|delay| interval(*delay, zero_ms)).collect()
+}
+
+/// The part of a stall that other programs caused. A sample's time grows with the number of threads that compete with it.
+fn without_nodes([from, to]: [u64; 2], load: &NodeLoad) -> [u64; 2] {
+    let took = Duration::from_millis(to.saturating_sub(from)) + BURST;
+    let of_nodes = took.mul_f64(load.share([from, to]));
+    [to.min(from + of_nodes.as_millis() as u64), to]
 }
 
 /// The measured stalls, each extended into the unmeasured pause before it. The whole pause counts once a recent delay has reached
 /// the election timeout. Shorter delays hardly slow nodes that mostly wait, so their share falls with the third power.
-fn stalls(period: &Period) -> impl Iterator<Item = [u64; 2]> {
-    period.stalls.iter().enumerate().map(|(at, &[from, to])| {
-        let recent = period.stalls[..=at].iter().rev().take(RECENT);
+fn stalls(period: &Period, load: &NodeLoad) -> impl Iterator<Item = [u64; 2]> + use<> {
+    let stalls: Vec<[u64; 2]> = period.stalls.iter().map(|stall| without_nodes(*stall, load)).collect();
+    (0..stalls.len()).map(move |at| {
+        let [from, to] = stalls[at];
+        let recent = stalls[..=at].iter().rev().take(RECENT);
         let longest = recent.map(|[from, to]| to.saturating_sub(*from)).max().unwrap_or(0);
         let share = (longest as f64 / ELECTION_TIMEOUT_MS).min(1.0).powi(3);
         [from.saturating_sub(PAUSE.mul_f64(share).as_millis() as u64), to]
@@ -95,6 +116,8 @@ pub struct Measured {
     pub periods: Vec<Period>,
     /// Each delay that can cause an election, also outside those periods: its start and end in milliseconds since 1970.
     pub delays: Vec<[u64; 2]>,
+    /// The CPU time of the nodes.
+    pub node_load: NodeLoad,
 }
 
 /// A running measurement.
@@ -105,10 +128,10 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Starts measuring.
-    pub fn start() -> Self {
+    /// Starts measuring. `nodes` has the processes of the nodes, if they are visible from here.
+    pub fn start(nodes: Option<Arc<Watchdog>>) -> Self {
         let (stop, stopped) = mpsc::channel();
-        Monitor { stop, thread: thread::spawn(move || measure(&stopped)) }
+        Monitor { stop, thread: thread::spawn(move || measure(&stopped, nodes.as_deref())) }
     }
 
     /// Stops measuring.
@@ -118,16 +141,18 @@ impl Monitor {
     }
 }
 
-fn measure(stopped: &mpsc::Receiver<()>) -> Measured {
+fn measure(stopped: &mpsc::Receiver<()>, nodes: Option<&Watchdog>) -> Measured {
+    let mut node_load = NodeLoad::of_this_machine();
     let mut slowdown = Slowdown::default();
     let mut delays = Vec::new();
     let mut sample_due = Instant::now() + PAUSE;
     loop {
         let due = sample_due.min(Instant::now() + WAKE_INTERVAL);
         if stopped.recv_timeout(due.saturating_duration_since(Instant::now())) != Err(RecvTimeoutError::Timeout) {
-            return Measured { periods: slowdown.periods, delays };
+            return Measured { periods: slowdown.periods, delays, node_load };
         }
-        if due == sample_due {
+        let is_sample = due == sample_due;
+        if is_sample {
             compute(BURST);
             // The elapsed time includes any delay in waking up.
             slowdown.add(due.elapsed(), unix_ms(SystemTime::now()));
@@ -137,6 +162,9 @@ fn measure(stopped: &mpsc::Receiver<()>) -> Measured {
         if delay >= LONG_DELAY {
             let now = SystemTime::now();
             delays.push([now - delay, now].map(unix_ms));
+        }
+        if let Some(groups) = nodes.filter(|_| is_sample).map(|nodes| nodes.processes().clone()) {
+            node_load.read_groups(&groups, unix_ms(SystemTime::now()));
         }
     }
 }
@@ -213,13 +241,22 @@ mod tests {
         assert!((40_000..=50_000).contains(&contention.from_ms) && (60_000..=70_000).contains(&contention.to_ms));
     }
 
+    fn percent_stalled(took: u64, load: &NodeLoad) -> u64 {
+        let periods = periods([took; 100]);
+        let stalled: u64 = periods.iter().flat_map(|period| stalls(period, load)).map(|[from, to]| to - from).sum();
+        stalled / (PAUSE.as_millis() as u64 + took)
+    }
+
     #[test]
     fn a_busy_machine_stalls_for_a_small_part_of_the_time_and_an_overloaded_one_for_nearly_all() {
-        let percent_stalled = |took: u64| {
-            let stalled: u64 = periods([took; 100]).iter().flat_map(stalls).map(|[from, to]| to - from).sum();
-            stalled / (PAUSE.as_millis() as u64 + took)
-        };
-        assert_eq!([10, 50, 400].map(percent_stalled), [0, 7, 98]);
+        assert_eq!([10, 50, 400].map(|took| percent_stalled(took, &NodeLoad::default())), [0, 7, 98]);
+    }
+
+    #[test]
+    fn the_nodes_own_load_is_neither_a_stall_nor_a_delay() {
+        let [spinning, idle] = [19_600, 200].map(|ticks| NodeLoad::of_readings(&[(0, 0), (100_000, ticks)]));
+        assert_eq!([&spinning, &idle].map(|load| percent_stalled(400, load)), [0, 98]);
+        assert_eq!([&spinning, &idle].map(|load| delays_in_history(&[[5_000, 5_300]], load, 0).len()), [0, 1]);
     }
 
     #[test]
@@ -227,6 +264,6 @@ mod tests {
         let period = Period { from_ms: 4_000, to_ms: 7_000, slowdown: 3, stalls: vec![[6_490, 6_700]] };
         let earlier_release = Period { from_ms: 1_000, to_ms: 3_000, slowdown: 3, stalls: Vec::new() };
         let (periods, stalls) = (vec![-4_000_000_000..=-2_000_000_000], vec![1_000_000_000..=1_700_000_000]);
-        assert_eq!(in_history(&[earlier_release, period], 5_000), Starvation { periods, stalls });
+        assert_eq!(in_history(&[earlier_release, period], &NodeLoad::default(), 5_000), Starvation { periods, stalls });
     }
 }

@@ -1,9 +1,9 @@
 //! The pass criteria for a run of a workload under a nemesis.
 
 use gossip_check::faults::{Fault, HEAL, LARGE_WRITE};
-use gossip_check::history::{HistoryError, Op, Recording};
+use gossip_check::history::{Op, Recording};
 use gossip_check::invariants::Invariant;
-use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Verdict, judge};
+use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Starvation, Verdict, judge_recording};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +11,7 @@ use crate::faults::schedule::Nemesis;
 use crate::load::workload::Kind;
 use crate::record::result::CheckerResult;
 use crate::record::{coverage, events};
+use crate::run::node_load::NodeLoad;
 use crate::run::starvation::{self, Period};
 
 /// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
@@ -21,7 +22,8 @@ use crate::run::starvation::{self, Period};
 /// * 3: also forbids declaring a reachable node dead, and checks availability.
 /// * 4: requires events that could have violated S1 to S4, S7 and S8, instead of any response.
 /// * 5: also forbids elections without a fault.
-pub const RULES: u32 = 5;
+/// * 6: also requires a cause for each error of a call.
+pub const RULES: u32 = 6;
 
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
@@ -59,6 +61,9 @@ pub struct Conditions {
     /// See [`starvation::Measured::delays`].
     #[serde(default)]
     pub delays: Vec<[u64; 2]>,
+    /// Earlier releases did not measure it.
+    #[serde(default)]
+    pub node_load: NodeLoad,
     /// How often each rare event occurred. Empty if they were not counted.
     #[serde(default)]
     pub events: events::Counts,
@@ -81,10 +86,18 @@ impl Default for Conditions {
             scanned: false,
             starved: Vec::new(),
             delays: Vec::new(),
+            node_load: NodeLoad::default(),
             events: events::Counts::new(),
             coverage: events::Counts::new(),
             checkers: Vec::new(),
         }
+    }
+}
+
+impl Conditions {
+    /// When other programs starved the machine, on the clock of a history that began at `zero_ms`.
+    pub fn starvation(&self, zero_ms: u64) -> Starvation {
+        starvation::in_history(&self.starved, &self.node_load, zero_ms)
     }
 }
 
@@ -104,25 +117,21 @@ pub struct Criteria<'a> {
 }
 
 impl Criteria<'_> {
-    /// Checks the history. Adds gaps in the history or the schedule to `diagnostics`, which the caller merges into
+    /// Checks the history. Adds gaps in the schedule to `diagnostics`, which the caller merges into
     /// the verdict.
-    ///
-    /// # Errors
-    /// The operations do not form a valid history.
-    pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Result<Verdict, HistoryError> {
-        let mut options = Options { truncated: recording.truncated.is_some(), ..self.options(&recording.ops) };
+    pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Verdict {
+        let mut options = self.options(&recording.ops);
         if diagnostics.harness.iter().any(|problem| problem.starts_with(OUT_OF_RESOURCES)) {
             // Nodes may have died, which the history does not show.
             options.availability_of = None;
         }
-        diagnostics.harness.extend(recording.warning());
         self.check_schedule(&recording.ops, diagnostics);
         diagnostics.notes.extend(events::summary(&self.conditions.events));
         diagnostics
             .notes
             .extend(coverage::summary(&self.conditions.coverage).map(|line| format!("contract coverage: {line}")));
         diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
-        Ok(judge(&recording.ops, &options)?.with_checkers(self.conditions.checkers.iter().map(Into::into).collect()))
+        judge_recording(recording, &options).with_checkers(self.conditions.checkers.iter().map(Into::into).collect())
     }
 
     fn check_schedule(&self, ops: &[Op], diagnostics: &mut Diagnostics) {
@@ -136,10 +145,10 @@ impl Criteria<'_> {
         // Earlier releases deliberately skipped the last steps of most runs.
         let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
         if executed < required {
-            diagnostics.harness.push(format!("the run stopped early after {executed} of {planned} steps"));
+            diagnostics.missing_evidence.push(format!("the run stopped early after {executed} of {planned} steps"));
         }
         if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
-            diagnostics.harness.push("the workers sent no request while a fault was active".into());
+            diagnostics.missing_evidence.push("the workers sent no request while a fault was active".into());
         }
         let Overlap { node_faults, overlapping } = overlap(ops);
         if overlapping > 0 {
@@ -147,7 +156,7 @@ impl Criteria<'_> {
                 .notes
                 .push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
         } else if self.conditions.must_overlap {
-            diagnostics.harness.push("no two node faults overlapped".into());
+            diagnostics.missing_evidence.push("no two node faults overlapped".into());
         }
     }
 
@@ -156,12 +165,13 @@ impl Criteria<'_> {
             required: self.workload.required().into_iter().collect(),
             rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
             must_happen: self.must_happen(),
-            starvation: starvation::in_history(&self.conditions.starved, self.zero_ms),
+            starvation: self.conditions.starvation(self.zero_ms),
             availability_of: (self.conditions.rules >= 3).then(|| self.nodes.to_vec()),
             forbid_false_deaths: self.conditions.rules >= 3,
             // Older builds do not promise it.
             stable_leader: self.conditions.rules >= 5 && !self.nemesis.rows().any(|row| row.needs_old_bin),
-            delays: self.conditions.delays.iter().map(|delay| starvation::interval(*delay, self.zero_ms)).collect(),
+            delays: starvation::delays_in_history(&self.conditions.delays, &self.conditions.node_load, self.zero_ms),
+            checks_errors: self.conditions.rules >= 6,
             ..Options::default()
         };
         if self.conditions.rules < 4 {
@@ -302,7 +312,7 @@ mod tests {
         for (f, problems) in [("acquire", 0), ("read-view", 1)] {
             let mut diagnostics = Diagnostics::default();
             criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill(f), &mut diagnostics);
-            assert_eq!(diagnostics.harness.len(), problems, "{diagnostics:?}");
+            assert_eq!(diagnostics.missing_evidence.len(), problems, "{diagnostics:?}");
         }
     }
 
@@ -314,7 +324,7 @@ mod tests {
             let mut diagnostics = Diagnostics::default();
             criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut diagnostics);
             assert!(diagnostics.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
-            diagnostics.harness
+            diagnostics.missing_evidence
         };
         assert_eq!(problems(RULES, 220, false), [""; 0]);
         assert_eq!(problems(RULES, 219, false), ["the run stopped early after 219 of 220 steps"]);
@@ -351,6 +361,7 @@ mod tests {
             assert_eq!(options.forbid_false_deaths, rules >= 3);
             assert_eq!(options.availability_of.is_some(), rules >= 3);
             assert_eq!(options.stable_leader, rules >= 5);
+            assert_eq!(options.checks_errors, rules >= 6);
             let upgrade = Criteria { nemesis: Nemesis::Upgrade, ..criteria(Kind::FullLifecycle, &conditions) };
             assert!(!upgrade.options(&[]).stable_leader);
         }

@@ -30,7 +30,7 @@ struct SummaryRun {
 
 struct Attempt {
     row: Row,
-    /// The result and the exit code agree that the verdict is unknown.
+    /// The result and the exit code agree that the run only had too little evidence.
     is_repeatable: bool,
 }
 
@@ -73,7 +73,8 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     };
     let status = ended.verdict.max(ended.result.as_ref().map_or(Status::Unknown, |result| result.verdict));
     let mismatch = (exit.status() != status).then(|| format!("{exit} does not match the result"));
-    let is_repeatable = status == Status::Unknown && mismatch.is_none();
+    let is_repeatable =
+        status == Status::Unknown && mismatch.is_none() && ended.result.as_ref().is_some_and(|result| result.retryable);
     let note = rows::note(&[], [ended.why].into_iter().chain(mismatch));
     let row = Row { seed: ended.seed.to_string(), command: ended.reproduction, ..row(status, note) };
     Ok(Attempt { row: row.with_result(ended.result.as_ref()), is_repeatable })

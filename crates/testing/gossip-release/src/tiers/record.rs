@@ -57,12 +57,12 @@ impl<'a> Record<'a> {
         Ok(record)
     }
 
-    /// Continues an interrupted run. Its unfinished step runs again, and keeps only its failures.
+    /// Continues an interrupted run. Its unfinished step runs again, and keeps only its failures and unexplained runs.
     pub(crate) fn resume(settings: &'a Settings, mut rows: Vec<Row>, mut facts: Facts) -> Result<Self> {
         let steps = results::read_steps(&settings.out, &rows)?;
         let finished = steps.last().map_or(0, |(count, _)| *count);
         let unfinished = rows.split_off(finished);
-        rows.extend(unfinished.into_iter().filter(|row| row.verdict.status() == Some(Status::Fail)));
+        rows.extend(unfinished.into_iter().filter(Row::has_finding));
         // The machine or its tools may have changed since the interruption.
         facts.0.extend(Facts::of_this_machine()?.0);
         facts.0 = rows::distinct(facts.0);

@@ -5,7 +5,9 @@ use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
 
 use crate::checkout::{Checkout, assert_line};
-use crate::jepsen_stub::{answer, calls, checkout, harness_failure, pass, prepare, result, unknown, violation};
+use crate::jepsen_stub::{
+    answer, calls, checkout, harness_failure, pass, prepare, result, unexplained, unknown, violation,
+};
 use crate::local::{CRASHES, DISK_FULL, real_result};
 
 const ONE_RUN: &str = "tools/nightly --workload crash-recovery --nemesis none jepsen";
@@ -41,7 +43,7 @@ fn a_violation_is_not_hidden_by_other_runs() {
 #[test]
 fn results_of_the_real_checker_decide_the_row() {
     one_run(&[answer(&real_result(CRASHES), 1), pass()], 1, 1).assert_row("*|INVALID|#|*|violated: node|*");
-    one_run(&[answer(&real_result(DISK_FULL), 2)], 2, 3).assert_row("*|unknown|*");
+    one_run(&[answer(&real_result(DISK_FULL), 2), pass()], 2, 1).assert_row("*|unknown|*");
 }
 
 #[test]
@@ -77,9 +79,33 @@ fn an_unknown_run_is_repeated_at_most_twice_and_all_attempts_are_kept() {
 }
 
 #[test]
-fn a_cluster_that_never_served_is_not_excused_by_a_retry() {
-    let checkout = one_run(&[unknown("n1 did not serve within 30 s", 255), pass()], 2, 1);
-    checkout.assert_row("*|unknown|#|*|n1 did not serve within 30 s|*");
+fn no_repeat_clears_something_unexplained() {
+    for exit in [2, 255] {
+        let checkout = one_run(&[unexplained("n1 did not serve within 30 s", exit), pass()], 2, 1);
+        checkout.assert_row("*|unknown|#|*|n1 did not serve within 30 s|*");
+    }
+    let checkout = checkout();
+    prepare(&checkout, CONTROL, &[unexplained("n1 hung", 2), pass()]);
+    checkout.expect(2, "tools/jepsen-mutants fence-unchecked");
+    assert_eq!(calls(&checkout, "test"), 1);
+}
+
+#[test]
+fn a_bug_is_missed_if_a_checker_that_must_find_it_stays_silent() {
+    let checkout = checkout();
+    let violated_by_checker =
+        [("Knossos", "L"), ("Clojure S1-S4", "S2")].map(|(row, id)| (row.into(), vec![id.into()]));
+    let failed = RunResult {
+        violated: vec!["S1".into()],
+        violated_by_checker: violated_by_checker.into(),
+        ..result(Status::Fail)
+    };
+    prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[answer(&failed, 1)]);
+    checkout.expect(1, "tools/jepsen-mutants acquire-ignores-live-lease");
+    assert_line(
+        &checkout.read(TABLE),
+        "| acquire-ignores-live-lease | * | **missed** by Clojure S1-S4 (violated: S1) | *",
+    );
 }
 
 #[test]
@@ -227,7 +253,9 @@ const CONTROL: &str = "lease-exclusivity.pause-random-node.";
 fn a_bug_is_caught_only_by_a_guarantee_that_it_breaks() {
     let checkout = checkout();
     let failed_checkers = vec!["Knossos".into(), "replay".into()];
-    let caught = RunResult { violated: vec!["L".into()], failed_checkers, ..result(Status::Fail) };
+    let violated_by_checker =
+        [("Knossos", "L"), ("Clojure S1-S4", "S1")].map(|(row, id)| (row.into(), vec![id.into()])).into();
+    let caught = RunResult { violated: vec!["L".into()], failed_checkers, violated_by_checker, ..result(Status::Fail) };
     prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[violation(&["S6"]), answer(&caught, 1)]);
     prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[violation(&["node"]), pass()]);
     checkout.expect(1, "tools/jepsen-mutants acquire-ignores-live-lease fence-unchecked");

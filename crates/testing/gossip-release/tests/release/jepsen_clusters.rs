@@ -1,9 +1,10 @@
 //! Tests of how the Jepsen tiers use several clusters, each with one JVM.
 
+use gossip_harness::mutants;
 use gossip_harness::result::{RunResult, Status};
 
 use crate::checkout::{Checkout, assert_line};
-use crate::jepsen_stub::{answer, calls, checkout, pass, prepare, result, unknown, violation};
+use crate::jepsen_stub::{answer, calls, caught, checkout, pass, prepare, result, unknown, violation};
 
 const THREE_RUNS: &str = "--workload crash-recovery --nemesis none,membership,flaky-links jepsen";
 
@@ -98,9 +99,10 @@ fn a_sign_off_resumes_only_the_run_that_was_overtaken_and_interrupted() {
 fn planted_bugs_are_searched_concurrently_after_their_control() {
     let checkout = checkout();
     let bugs = ["acquire-ignores-live-lease", "fence-unchecked"];
-    let script = after("[[ $(grep -c -e --mutant calls) == 2 ]]", &violation(&["L"]));
     for bug in bugs {
-        prepare(&checkout, &format!("lease-exclusivity.pause-random-node.{bug}"), std::slice::from_ref(&script));
+        let planted = mutants::ALL.iter().find(|planted| planted.name == bug).unwrap();
+        let script = after("[[ $(grep -c -e --mutant calls) == 2 ]]", &caught(planted));
+        prepare(&checkout, &format!("lease-exclusivity.pause-random-node.{bug}"), &[script]);
     }
     checkout.expect(0, &format!("JEPSEN_CLUSTERS=2 JEPSEN_MARGIN=60 tools/jepsen-mutants {}", bugs.join(" ")));
     let runs = checkout.read("calls");

@@ -76,6 +76,8 @@ pub(crate) fn result(verdict: Status) -> RunResult {
         passed_checks: Default::default(),
         faults: Default::default(),
         substitutes: Default::default(),
+        violated_by_checker: Default::default(),
+        unexplained: Vec::new(),
         retryable: false,
         folder: Some("store/run".into()),
     }
@@ -97,11 +99,18 @@ pub(crate) fn violation(ids: &[&str]) -> String {
 pub(crate) fn caught(bug: &Planted) -> String {
     let violated = vec![bug.violates[0].into()];
     let failed_properties = bug.property.map(str::to_owned).into_iter().collect();
-    answer(&RunResult { violated, failed_properties, ..result(Status::Fail) }, 1)
+    let violated_by_checker = bug.checkers.iter().map(|&(checker, id)| (checker.into(), vec![id.into()])).collect();
+    answer(&RunResult { violated, failed_properties, violated_by_checker, ..result(Status::Fail) }, 1)
 }
 
+/// A run with too little evidence.
 pub(crate) fn unknown(reason: &str, exit: u8) -> String {
-    answer(&RunResult { reasons: vec![reason.into()], ..result(Status::Unknown) }, exit)
+    answer(&RunResult { reasons: vec![reason.into()], retryable: true, ..result(Status::Unknown) }, exit)
+}
+
+pub(crate) fn unexplained(reason: &str, exit: u8) -> String {
+    let reasons = vec![reason.to_owned()];
+    answer(&RunResult { unexplained: reasons.clone(), reasons, ..result(Status::Unknown) }, exit)
 }
 
 pub(crate) fn harness_failure() -> String {

@@ -6,8 +6,8 @@ use crate::checkout::{Checkout, assert_line, program};
 
 /// A node script that makes the run fail.
 pub(crate) const CRASHES: &str = "echo 'the disk is damaged' >&2; exit 3";
-/// A node script that makes the run's verdict unknown.
-pub(crate) const DISK_FULL: &str = "echo 'gossip-worker: No space left on device (os error 28)' >&2; exit 3";
+/// A node script that makes the run's verdict unknown: the harness's own write to the nodes' folder finds no space.
+pub(crate) const DISK_FULL: &str = "until [[ $1 == --data ]]; do shift; done; ln -sf /dev/full ${2%/*}/.room; exit 3";
 
 const PAIR: &str = "--workload crash-recovery --nemesis none";
 
@@ -86,9 +86,15 @@ fn the_local_tier_includes_tls_an_upgrade_and_long_faults() {
 }
 
 #[test]
-fn an_unknown_local_run_is_repeated_until_it_has_a_verdict() {
+fn a_local_run_is_repeated_only_after_too_little_evidence() {
     let checkout = checkout(&format!("[[ -e ${{0%/target/*}}/second ]] || {{ {DISK_FULL}; }}; {CRASHES}"));
     wrap_verify(&checkout, "[[ ! -e first ]] || touch second; touch first; echo >>attempts");
+    checkout.expect(2, &format!("tools/nightly {PAIR} local"));
+    assert_eq!(checkout.read("attempts").len(), 1);
+
+    checkout.expect(0, "rm first attempts; mv target/release/gossip-verify verify");
+    let allows_repeat = r#"./verify "$@"; code=$?; sed -i '/"retryable"/s/false/true/' "${@: -1}"; exit $code"#;
+    checkout.script("target/release/gossip-verify", allows_repeat);
     checkout.expect(1, &format!("tools/nightly {PAIR} local"));
     checkout.assert_row(
         "local|crash-recovery|none|3|*|INVALID|#|*|repeated after an unknown verdict (*harness: *); node; *",

@@ -143,8 +143,8 @@ impl Model {
         let rotates_claims = Some(self.level >= 1);
         let logged = Logged { index, at, request: &request, claimed: None, rotates_claims };
         let checked = match answer {
-            Ok(success) => self.service.check(&logged, Response::Typed(&convert::answer(success), effect), false),
-            Err(why) => self.service.check(&logged, Response::Refusal(&convert::in_history(why.reason())), false),
+            Ok(success) => self.service.check(&logged, Response::Typed(&convert::answer(success), effect)),
+            Err(why) => self.service.check(&logged, Response::Refusal(&convert::in_history(why.reason()))),
         };
         checked.map_err(|why| broken(why, (stamp, command, answer)))
     }

@@ -31,7 +31,7 @@ pub(super) fn check(
     let terms = terms(facts.ops);
     let faults: Vec<&Span<'_>> = health.spans.iter().filter(|span| impairs(span)).collect();
     let is_undisturbed = |attempt: &&Attempt<'_, '_>| {
-        is_acknowledged_write(attempt.call) && !faults.iter().any(|span| span.overlaps(attempt.from, attempt.to))
+        is_acknowledged_write(attempt.call) && health.is_undisturbed(attempt.from, attempt.to)
     };
     let least_delay =
         MIN_DELAY.max(median_latency(writes.attempts.iter().filter(is_undisturbed)).saturating_mul(SLOWDOWN));
@@ -42,8 +42,9 @@ pub(super) fn check(
         let alone_until = others.map(|other| other.from).fold(span.to, i64::min);
         for term in terms.iter().filter(|term| span.node.as_ref() == Some(&term.leader)) {
             let (from, to) = (span.from.max(term.from), alone_until.min(term.to));
-            let sent: Vec<_> =
-                writes.attempts.iter().filter(|attempt| from <= attempt.from && attempt.to < to).collect();
+            let later = &writes.attempts[writes.attempts.partition_point(|attempt| attempt.from < from)..];
+            let begun = later.iter().take_while(|attempt| attempt.from < to);
+            let sent: Vec<_> = begun.filter(|attempt| attempt.to < to).collect();
             let Some(last) = sent.iter().max_by_key(|attempt| attempt.to) else { continue };
             let bound = BOUND + stall(from, last.to);
             let latency = median_latency(sent.iter().copied().filter(|attempt| is_acknowledged_write(attempt.call)));

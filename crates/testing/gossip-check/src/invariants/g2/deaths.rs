@@ -10,6 +10,7 @@ use super::reach::Reachability;
 use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
+use crate::invariants::g1::entry_value;
 
 /// The longest time from a failed probe to the verdict, in nanoseconds.
 pub(crate) const LONGEST_SUSPICION_NS: i64 = 30_000_000_000;
@@ -25,12 +26,6 @@ pub(super) struct Deaths<'a> {
     pub(super) tally: Tally,
 }
 
-/// The local tier names a view's entries with keywords, and Jepsen with strings.
-fn health(entries: &Value) -> Option<&str> {
-    let (_, entry) = entries.as_map()?.iter().find(|(key, _)| key.name() == Some("health"))?;
-    entry.get("value")?.name()
-}
-
 impl<'a> Deaths<'a> {
     pub(super) fn new(facts: &Facts<'a>) -> Self {
         let views = facts.calls.iter().filter(|call| call.f() == "read-view" && call.ok());
@@ -41,7 +36,7 @@ impl<'a> Deaths<'a> {
     /// Checks the health of each node in one view.
     pub(super) fn check(&mut self, facts: &Facts<'a>, view: &Call<'a>, reader: &Name<'a>, reach: &Reachability<'a>) {
         for (node, entries) in view.output("view").and_then(Value::as_map).into_iter().flat_map(|view| view.iter()) {
-            let Some(health) = health(entries) else { continue };
+            let Some(health) = entry_value(entries, "health") else { continue };
             let pair = (reader.clone(), name(node));
             let node = &pair.1;
             let is_dead = health.eq_ignore_ascii_case("dead");

@@ -7,7 +7,7 @@ use crate::report::tests::run;
 fn page(steps: &[TestStep], logs: &[NodeLog]) -> String {
     let ops = history(steps);
     let run = RunInfo { nemesis: "<none>".to_owned(), repro: "repeat --seed 7 && done".to_owned(), ..run() };
-    html(&run, &judge(&ops, &Options::default()).unwrap(), &ops, logs).unwrap()
+    html(&run, &judge(&ops, &Options::default()).unwrap(), &ops, logs)
 }
 
 fn steps() -> Vec<TestStep> {
@@ -79,7 +79,7 @@ fn page_lists_node_failures() {
     let ops = history(&[acquire("a", 1).into()]);
     let diagnostics = Diagnostics { system: vec!["n3 <ended>".to_owned()], ..Diagnostics::default() };
     let verdict = judge(&ops, &Options::default()).unwrap().with_diagnostics(diagnostics);
-    let page = html(&run(), &verdict, &ops, &[]).unwrap();
+    let page = html(&run(), &verdict, &ops, &[]);
     assert!(page.contains("<title>FAIL") && page.contains(">Node failures<"), "{page}");
     assert!(page.contains("<br>n3 &lt;ended&gt;"), "{page}");
 }

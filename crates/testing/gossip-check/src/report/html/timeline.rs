@@ -1,5 +1,6 @@
 //! Each shard's timeline: leases as granted and as seen by their holders, with critical sections, faults and violations.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;
 
@@ -12,7 +13,7 @@ use crate::judge::Violation;
 
 const LANE: f64 = 18.0;
 
-/// The maximum number of shards drawn. Those with violations come first.
+/// The maximum number of shards drawn.
 const MAX_SHARDS: usize = 100;
 /// The number of timelines that start expanded.
 const MAX_EXPANDED: usize = 10;
@@ -39,14 +40,14 @@ struct Bar {
     label: String,
 }
 
-/// One drawing for each shard that was ever leased, those with violations first.
+/// One drawing for each shard that was ever leased, first those with violations, and then the most contended.
 pub(super) fn timelines(input: &TimelineInput<'_, '_>) -> String {
     let scale = Scale::new(input.facts.ops);
     let clock = LeaseClock::new(input.facts);
     let marked = marked_shards(input);
     let mut shards: Vec<(&Name<'_>, &Vec<Lease<'_>>)> =
         input.facts.leases.iter().filter(|(_, l)| !l.is_empty()).collect();
-    shards.sort_by_key(|(shard, _)| (!marked.contains(shard.as_ref()), *shard));
+    shards.sort_by_key(|(shard, leases)| (!marked.contains(shard.as_ref()), Reverse(leases.len()), *shard));
     let mut out = String::new();
     for (n, (shard, leases)) in shards.iter().take(MAX_SHARDS).enumerate() {
         let open = if n < MAX_EXPANDED { " open" } else { "" };

@@ -174,7 +174,7 @@ impl Tenant {
         self.sent.push_front(request.clone());
         self.sent.truncate(KEPT);
         let logged = Logged { index, at: self.moment(), request, claimed, rotates_claims: Some(true) };
-        self.model.check(&logged, response, false).map_err(|wrong| format!("{}: {}", wrong.id, wrong.what))
+        self.model.check(&logged, response).map_err(|wrong| format!("{}: {}", wrong.id, wrong.what))
     }
 }
 

@@ -121,10 +121,11 @@ impl Flood {
         let [claims, creations, failed, completed] =
             [rejected_claims, rejected_creations, failed_calls, completed_shards].map(|count| count.load(Relaxed));
         if claims.min(creations) < callers as u64 {
-            errors.push(anyhow::anyhow!("fewer claims or creations were rejected than there are callers"));
+            let gap = "the flood: fewer claims or creations were rejected than there are callers";
+            diagnostics.missing_evidence.push(gap.into());
         }
         if completed == 0 {
-            errors.push(anyhow::anyhow!("its holder completed no shard"));
+            diagnostics.missing_evidence.push("the flood: its holder completed no shard".into());
         }
         diagnostics.notes.push(format!(
             "flood: {claims} claims and {creations} creations rejected, {failed} calls failed temporarily, \

@@ -287,7 +287,7 @@ fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T
         }
         Err(error) => {
             call.failed(&error);
-            place.is_some() || (error.definite && !is_routing_error(&error.reason))
+            place.is_some() || (error.definite && !is_routing_error(&error.reason) && error.reason != "TIMEOUT")
         }
     }
 }

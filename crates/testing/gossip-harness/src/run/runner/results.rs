@@ -66,6 +66,9 @@ struct RunMetadata {
     wall_ms: u64,
     trouble_of_nodes: Vec<String>,
     trouble_of_harness: Vec<String>,
+    /// The part of `trouble_of_harness` that is no sign of a fault.
+    #[serde(default)]
+    missing_evidence: Vec<String>,
     #[serde(default)]
     measured: Vec<String>,
     /// False until the run has ended and its history is complete.
@@ -101,7 +104,8 @@ fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Ti
         load_seconds: times.seconds,
         wall_ms: unix_ms(times.wall),
         trouble_of_nodes: diagnostics.system.clone(),
-        trouble_of_harness: diagnostics.harness.clone(),
+        trouble_of_harness: [&diagnostics.harness[..], &diagnostics.missing_evidence].concat(),
+        missing_evidence: diagnostics.missing_evidence.clone(),
         measured: diagnostics.notes.clone(),
         ended,
     };
@@ -149,8 +153,9 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
     let command = note.reproduction.unwrap_or_else(|| spec.command());
     let run = Run { digest: note.schedule_digest, command, ..Run::new(spec) };
     let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
-    let diagnostics =
-        Diagnostics { system: note.trouble_of_nodes, harness: note.trouble_of_harness, notes: note.measured };
+    let (missing_evidence, harness) =
+        note.trouble_of_harness.into_iter().partition(|line| note.missing_evidence.contains(line));
+    let diagnostics = Diagnostics { system: note.trouble_of_nodes, harness, missing_evidence, notes: note.measured };
     let times = Times { seconds: note.load_seconds, wall };
     Ok(StoredRun { run, diagnostics, times, conditions: note.conditions, ended: note.ended })
 }
@@ -227,15 +232,14 @@ impl Store {
         let nodes: &[String] = &(0..nodes).map(node_name).collect::<Vec<_>>();
         let criteria =
             Criteria { workload, nemesis, nodes, conditions: &self.conditions, zero_ms: unix_ms(times.wall) };
-        let verdict = criteria.judge(recording, &mut diagnostics)?.with_diagnostics(diagnostics);
-        // An interrupted run has no recorded duration.
-        let last = ops.last().map_or(0.0, |op| op.time as f64 / 1e9);
-        let info = info(run, &self.folder, if times.seconds > 0.0 { times.seconds } else { last });
+        let verdict = criteria.judge(recording, &mut diagnostics).with_diagnostics(diagnostics);
+        verdict.ensure_conclusive()?;
+        let info = info(run, &self.folder, ops.last().map_or(0.0, |op| op.time as f64 / 1e9));
         let report = text(&info, &verdict, ops);
         let logs: Vec<NodeLog> = (0..run.spec.nodes).map(|node| self.log(node_name(node), times.wall)).collect();
         self.put("report.txt", Ok(report.clone()));
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
-        self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
+        self.put("report.html", Ok(html(&info, &verdict, ops, &logs)));
         let Conditions { events, coverage, .. } = self.conditions.clone();
         let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict, ops) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
@@ -255,6 +259,7 @@ fn info(run: &Run, folder: &Folder, seconds: f64) -> RunInfo {
     let spec = &run.spec;
     RunInfo {
         title: "JEPSEN REPORT".into(),
+        tier: Some("local (processes on this machine, without Jepsen)".into()),
         workload: spec.workload.name().into(),
         nemesis: spec.nemesis.name().into(),
         nodes: (0..spec.nodes).map(node_name).collect(),
@@ -313,7 +318,7 @@ mod tests {
         let diagnostics = Diagnostics { system: vec!["n1 ended by itself".into()], ..Diagnostics::default() };
         let times = Times::new(1.0, SystemTime::now());
         store.end(&run, &diagnostics, times);
-        let recording = Recording { ops: recorder.history(), truncated: None };
+        let recording = Recording { ops: recorder.history(), ..Recording::default() };
         let outcome = store.judge(&run, &recording, diagnostics, times).unwrap();
         assert_eq!(outcome.validity, Validity::False);
         assert!(outcome.report.contains("n1 ended by itself"), "{}", outcome.report);

@@ -10,9 +10,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::programs::Programs;
-use super::{CLOSERS, Run, Shared, at_rest, digest, evidence, finish};
-use crate::cluster::machine::is_resource_error;
-use crate::cluster::{Cluster, Node, NodeEnded};
+use super::{CLOSERS, Run, Shared, add_node_failures, at_rest, digest, evidence, finish};
+use crate::cluster::{Cluster, Node, NodeEnded, NotServing};
 use crate::faults::schedule::{Action, Schedule};
 use crate::load::contract::{self, Contract};
 use crate::load::gate::PauseBarrier;
@@ -161,10 +160,8 @@ impl<'a> Stage<'a> {
             if error.is::<NodeEnded>() {
                 // The run has failed, and the node will not return.
                 timeout = timeout.min(AFTER_A_CRASH);
-                self.diagnostics.system.push(problem);
-            } else {
-                self.missed_deadlines.push((self.recorder.now(), problem));
             }
+            self.missed_deadlines.push((self.recorder.now(), problem));
             // Liveness is not required if the machine has run out of resources.
             unended = self.cluster.lack();
         }
@@ -233,10 +230,10 @@ impl<'a> Stage<'a> {
             }
             Err(error) => {
                 let problem = format!("restoring a backup: {error:#}");
-                if is_resource_error(&problem) {
-                    self.diagnostics.harness.push(problem);
-                } else {
-                    self.missed_deadlines.push((self.recorder.now(), problem));
+                match error.downcast_ref::<NodeEnded>() {
+                    Some(ended) => add_node_failures(&mut self.diagnostics, vec![problem], ended.lack.clone()),
+                    None if error.is::<NotServing>() => self.missed_deadlines.push((self.recorder.now(), problem)),
+                    None => add_node_failures(&mut self.diagnostics, vec![problem], self.cluster.machine.lack(false)),
                 }
             }
         }

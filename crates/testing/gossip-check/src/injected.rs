@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::facts::is_of_service;
-use crate::faults::{Effect, Fault as Kind, HEAL, completes, starts, stops};
+use crate::faults::{Effect, Fault as Kind, HEAL, completes, confirming_stop, declares, is_custom, starts, stops};
 use crate::history::{Name, Op, Process, Value, name};
 
 /// A fault that took place.
-pub(super) struct Fault<'a> {
+struct Fault<'a> {
     /// The op that started the fault.
-    pub(super) op: &'a Op,
+    op: &'a Op,
     /// The op that ended the fault, if any.
-    pub(super) end: Option<&'a Op>,
+    end: Option<&'a Op>,
     /// The nodes that the fault still affects.
     nodes: BTreeSet<Name<'a>>,
 }
@@ -28,7 +28,8 @@ impl Fault<'_> {
     /// Whether a record of the step that ended the fault says that it had no effect.
     fn ended_without_effect(&self, steps: &[&Op]) -> bool {
         let Some(end) = self.end else { return false };
-        let mut records = steps.iter().skip_while(|op| op.index < end.index).take_while(|op| op.f == end.f);
+        let mut records =
+            steps[steps.partition_point(|op| op.index < end.index)..].iter().take_while(|op| op.f == end.f);
         records.any(|op| op.reason().as_deref() == Some("no-effect"))
     }
 
@@ -44,7 +45,7 @@ impl Fault<'_> {
 }
 
 /// The faults in order of their start, excluding those that failed.
-pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>> {
+fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>> {
     let mut faults: Vec<Fault<'a>> = Vec::new();
     let mut before: Option<&Op> = None;
     for op in ops.into_iter().filter(|op| op.process == Process::Nemesis) {
@@ -71,14 +72,30 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
     faults
 }
 
-/// How often the nemesis injected each kind of fault, without those that it reports as failed or ineffective.
-pub fn injected_faults(ops: &[Op]) -> BTreeMap<String, u64> {
+/// The nemesis's faults, without those that it reports as failed or ineffective.
+fn effective_faults(ops: &[Op]) -> Vec<Fault<'_>> {
     let is_of_workload =
         |op: &Op| starts(&op.f, &[Effect::DisruptsScanners]) || stops(&op.f, &[Effect::DisruptsScanners]);
     let steps: Vec<&Op> = ops.iter().filter(|op| op.process == Process::Nemesis && !is_of_workload(op)).collect();
-    let faults = faults(steps.iter().copied());
+    let mut faults = faults(steps.iter().copied());
+    faults.retain(|fault| !fault.ended_without_effect(&steps));
+    faults
+}
+
+/// The number of faults whose effect was observed. A custom step must declare one, and some faults report theirs only when
+/// they stop.
+pub(crate) fn observed_faults(ops: &[Op]) -> u64 {
+    let is_observed = |fault: &&Fault<'_>| match confirming_stop(&fault.op.f) {
+        Some(stop) => fault.end.is_some_and(|end| end.f == stop),
+        None => !is_custom(fault.op) || declares(fault.op, &Effect::DECLARABLE),
+    };
+    effective_faults(ops).iter().filter(is_observed).count() as u64
+}
+
+/// How often the nemesis injected each kind of fault.
+pub fn injected_faults(ops: &[Op]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
-    for title in faults.iter().filter(|fault| !fault.ended_without_effect(&steps)).filter_map(Fault::title) {
+    for title in effective_faults(ops).iter().filter_map(Fault::title) {
         *counts.entry(title.to_owned()).or_default() += 1;
     }
     counts

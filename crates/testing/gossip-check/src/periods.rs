@@ -1,0 +1,32 @@
+//! A set of periods that answers queries in logarithmic time, because a long run has many faults and many calls.
+
+/// Closed intervals of time, sorted and disjoint.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Periods(Vec<(i64, i64)>);
+
+impl Periods {
+    /// Whether any period has a moment between these times.
+    pub(crate) fn overlap(&self, from: i64, to: i64) -> bool {
+        let next = self.0.partition_point(|(_, end)| *end < from);
+        self.0.get(next).is_some_and(|(start, _)| *start <= to)
+    }
+
+    pub(crate) fn as_slice(&self) -> &[(i64, i64)] {
+        &self.0
+    }
+}
+
+impl FromIterator<(i64, i64)> for Periods {
+    fn from_iter<I: IntoIterator<Item = (i64, i64)>>(periods: I) -> Self {
+        let mut sorted = Vec::from_iter(periods);
+        sorted.sort_unstable();
+        let mut merged: Vec<(i64, i64)> = Vec::new();
+        for (from, to) in sorted {
+            match merged.last_mut().filter(|(_, end)| from <= *end) {
+                Some((_, end)) => *end = to.max(*end),
+                None => merged.push((from, to)),
+            }
+        }
+        Periods(merged)
+    }
+}
