@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use gossip_check::history::{Call, Op, calls, read_str, write};
-use gossip_check::judge::Validity;
+use gossip_check::history::{Call, Op, OpType, calls, read_str, write};
+use gossip_check::judge::{Options, Validity, judge};
 use gossip_check::model::generate::{self, Shape};
 use gossip_check::model::{Register, RegisterInput, RegisterOutput};
 use gossip_check::search::Partitions;
@@ -18,10 +18,39 @@ use serde_json::{Value, json};
 
 const SHAPE: Shape = Shape { seed: 1, shards: 1, clients: 10, operations: 5_000, lost: 2 };
 
-/// Prints both tables.
+/// Prints all tables.
 pub(crate) fn print() -> Result<()> {
     parsing()?;
-    searching()
+    searching()?;
+    long_runs()
+}
+
+/// The time for each call must not grow with the length of the history.
+fn long_runs() -> Result<()> {
+    println!("Reading and judging a run under partitions, seconds");
+    println!("  {:>9} {:>9} {:>8} {:>8} {:>15}", "calls", "lost", "read", "judge", "one wrong fence");
+    let options = Options { availability_of: Some(["n1", "n2", "n3"].map(String::from).into()), ..Options::default() };
+    let time_verdict = |ops: &[Op], expected: Validity| {
+        let begun = Instant::now();
+        let validity = judge(ops, &options)?.validity;
+        ensure!(validity == expected, "the verdict is {}, but must be {}", validity.word(), expected.word());
+        Ok(begun.elapsed().as_secs_f64())
+    };
+    for count in [250_000, 500_000, 1_000_000] {
+        let mut text = Vec::new();
+        write(&mut text, &generate::under_partitions(1, count))?;
+        let begun = Instant::now();
+        let mut ops = read_str(&String::from_utf8(text)?)?;
+        let reading = begun.elapsed().as_secs_f64();
+        let lost = ops.iter().filter(|op| op.is_client() && op.typ == OpType::Info).count();
+        let correct = time_verdict(&ops, Validity::True)?;
+        let grant = ops.iter_mut().rfind(|op| op.f == "claim" && op.typ == OpType::Ok).context("no grant")?;
+        grant.value = grant.value.clone().with("fence", 0);
+        let wrong = time_verdict(&ops, Validity::False)?;
+        println!("  {count:9} {lost:9} {reading:8.1} {correct:8.1} {wrong:15.1}");
+    }
+    println!();
+    Ok(())
 }
 
 fn parsing() -> Result<()> {
