@@ -68,7 +68,7 @@ impl Availability {
         outages.retain(|outage| outage.length() >= SHORTEST.min(longest));
         let recovery = |step: &[Span<'_>]| {
             let nodes: Vec<String> = step.iter().filter_map(|span| Some(span.node.as_deref()?.to_owned())).collect();
-            let first = step.first().filter(|_| !nodes.is_empty())?;
+            let first = step.first().filter(|first| !nodes.is_empty() && !first.op.has_failed())?;
             let overlapping = outages.iter().filter(|o| step.iter().any(|span| span.overlaps(o.from, o.to)));
             let times: Option<Vec<i64>> = step.iter().map(|span| health.recovery_time(span)).collect();
             Some(Recovery {

@@ -81,6 +81,8 @@ pub struct Options {
     pub forbid_false_deaths: bool,
     /// The cluster's nodes. `None` skips invariants A1 to A5.
     pub availability_of: Option<Vec<String>>,
+    /// How much the bounds of invariants A1 to A5 grow, because the nodes have a longer election timeout than the default.
+    pub election_time_ns: i64,
     /// Whether the nodes promise invariant A5. If it is also required, a large write must cross narrow links.
     pub stable_leader: bool,
     /// Whether each error without a log position needs a cause. See [`Invariant::Errors`].
@@ -108,6 +110,7 @@ impl Default for Options {
             gossip_degraded_bound_ns: None,
             forbid_false_deaths: false,
             availability_of: None,
+            election_time_ns: 0,
             stable_leader: false,
             checks_errors: true,
             delays: Vec::new(),

@@ -31,7 +31,7 @@ impl Node {
             records_syncs: false,
             fault_points: false,
             hold_level: None,
-            tuning: Tuning::draw(1),
+            variables: Tuning::draw(1).variables(),
             backup: None,
             logs: logs.path().to_owned(),
         };

@@ -67,6 +67,7 @@
         (update :doubts into inherited-doubts)
         (update :doubts into (findings/custom-doubts schedule history))
         (assoc :steps (findings/steps schedule history)
+               :missing-evidence (:missing-logs (:nodes results))
                :zero-ms (some :zero-ms history)
                :scan? (and scan? (not skipped))
                :scan-skipped skipped))))

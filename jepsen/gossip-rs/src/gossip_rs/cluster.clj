@@ -60,14 +60,21 @@
           (deliver done true)))
       @seen)))
 
+(defn- not-responding
+  [conn nodes]
+  (remove (set (map :node (statuses conn nodes))) nodes))
+
 (defn await-serving!
+  "If the test is :degraded?, another fault may keep the nodes from serving, so they
+  only have to respond. Invariant A2 checks that they serve after that fault."
   [test nodes seconds]
   (with-open [conn (connection/open test)]
-    (retry seconds
-           #(when-let [missing (seq (not-serving conn nodes))]
-              (throw (ex-info (str (str/join ", " missing)
-                                   " did not serve within " seconds " s")
-                              {}))))))
+    (let [late (if (:degraded? test) not-responding not-serving)]
+      (retry seconds
+             #(when-let [missing (seq (late conn nodes))]
+                (throw (ex-info (str (str/join ", " missing)
+                                     " did not serve within " seconds " s")
+                                {})))))))
 
 (defn- find-leader
   [conn]

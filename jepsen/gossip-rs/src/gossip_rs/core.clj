@@ -45,7 +45,7 @@
   "Merges the command line's options with a plan from `gossip-rs.verify/plan`.
   Workloads and nemeses get the result, and it is stored with the run."
   [options plan]
-  (-> (merge (dissoc options :plans :argv) plan)
+  (-> (merge (dissoc options :plans :argv :node-env :node-flags) plan)
       (dissoc :nemesis :seed :concurrency)
       (assoc :name (str (:workload plan) "-" (:nemesis plan))
              :nemesis-name (:nemesis plan)

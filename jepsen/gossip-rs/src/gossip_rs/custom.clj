@@ -10,7 +10,8 @@
     :nodes    optional: (fn [round]) returns a step's nodes. [:leader \"n1\"] stands
               for the leader. By default, the steps visit the nodes in turn
 
-  The planner knows them all as `custom`, and chooses only the times of the steps."
+  The planner knows them all as `custom`, and chooses only the times of the steps.
+  Steps with effects overlap other faults, but wait while a node is killed or paused."
   (:require
    [clojure.string :as str]
    [gossip-rs.error :refer [usage-error! usage-error?]]
@@ -52,6 +53,15 @@
            (replace (zipmap (names) (repeat "custom")))
            (str/join ",")))
 
+(defn- named-by
+  [opts]
+  (filter (set (names)) (split-list (:nemesis opts))))
+
+(defn effects?
+  "Whether a nemesis that `opts` names declares an effect."
+  [opts]
+  (boolean (some #(not= #{} (:effects (package opts %))) (named-by opts))))
+
 (defn step?
   [step]
   (= :custom (:f step)))
@@ -83,19 +93,14 @@
      :effects (vec (sort (:effects package)))}))
 
 (defn- require-valid!
-  [{:keys [overlap nemesis], :as opts} declarable name]
+  [opts declarable name]
   (let [{:keys [invoke effects], :as package} (package opts name)]
     (when-let [unknown (first (remove #{:invoke :effects :nodes}
                                       (when (map? package) (keys package))))]
       (usage-error! "--nemesis " name ": its package has the unknown key " unknown))
     (when-not (and (ifn? invoke) (set? effects) (every? declarable effects))
       (usage-error! "--nemesis " name ": its package needs :invoke, and as :effects"
-                    " a subset of " declarable))
-    ;; The checkers could not tell which fault a node still has after such a step.
-    (when (and (seq effects)
-               (or overlap (some #{"combined"} (split-list nemesis))))
-      (usage-error! "--nemesis " name ": a nemesis with effects can alternate with"
-                    " others, but not overlap them"))))
+                    " a subset of " declarable))))
 
 (defn- require-steps!
   "A run must not be named after a nemesis that it never uses."
@@ -109,7 +114,7 @@
   stored schedule have their names already."
   [plan opts declarable]
   (let [planned (split-list (:nemesis plan))
-        chosen  (->> (filter (set (names)) (split-list (:nemesis opts)))
+        chosen  (->> (named-by opts)
                      (concat (remove nil? (names-in (:schedule plan))))
                      distinct
                      sort)]

@@ -18,6 +18,7 @@
    [gossip-rs.client.connection :as connection]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.containers :as containers]
+   [gossip-rs.cpu :as cpu]
    [gossip-rs.disk :as disk]
    [gossip-rs.node :as node]
    [gossip-rs.remote :as remote]
@@ -72,8 +73,9 @@
              "--listen" (str "0.0.0.0:" connection/port)
              "--advertise" (connection/endpoint test node)
              "--data" data
-             "--log-format" "json"
-             "--snapshot-entries" (:snapshot-entries (:tuning test) 500)]
+             "--log-format" "json"]
+            (when-not (:node-settings test)
+              ["--snapshot-entries" (:snapshot-entries (:tuning test) 500)])
             (if joined?
               ["--join" (connection/endpoints test (remove #{node} (:nodes test)))]
               ["--peers" (founders test)])
@@ -214,10 +216,12 @@
     ;; The file's existence shows that deaths were monitored.
     (append-deaths! test "")
     (install! test node)
-    (let [options (mapv #(% test node) (keep :setup-node hooks))]
+    (cpu/start-recording!)
+    (let [options  (mapv #(% test node) (keep :setup-node hooks))
+          settings (or (:node-settings test) (:tuning test))]
       (set-state! test node
                   :old? (some? (:old-bin test))
-                  :env (into (:env (:tuning test) {}) (map :env) options)
+                  :env (into (:env settings {}) (map :env) options)
                   :test-flags (mapcat :test-flags options)))
     (wipe! test node)
     (db/start! this test node)
@@ -226,6 +230,7 @@
   ;; Also runs before the setup, to clean up after a run that was killed.
   (teardown! [this test node]
     (supervisor/stop! "")
+    (cpu/stop-recording!)
     (db/kill! this test node)
     (run! #(% test node) (keep :teardown-node hooks))
     (node/sh "rm -rf " node/dir " " remote/upload-dir " "
@@ -259,7 +264,7 @@
   (log-files [_ test node]
     (archive-data! test node)
     (into {}
-          (for [name ["gossip-worker.log" "gossip-scan.log" "gossipctl.log" data-archive]]
+          (for [name ["gossip-worker.log" "gossip-scan.log" "gossipctl.log" cpu/log data-archive]]
             [(node/path name) name]))))
 
 (defn db

@@ -33,6 +33,21 @@
   [& command]
   (= "yes" (sh (c/escape command) " >/dev/null 2>&1 && echo yes || true")))
 
+(def ^:private boot-id-file
+  "/proc/sys/kernel/random/boot_id")
+
+(defn boot-id
+  "Identifies the node's kernel."
+  []
+  (sh "cat " boot-id-file " || true"))
+
+(defn control-boot-id
+  "Identifies the control machine's kernel, if that is Linux."
+  []
+  (let [file (io/file boot-id-file)]
+    (when (.exists file)
+      (str/trim (Files/readString (.toPath file))))))
+
 (def cache-dir
   "Keeps the last upload of each program, because uploads take most of the setup."
   "/var/cache/gossip-jepsen")

@@ -103,6 +103,11 @@
     :id :bin]
    [nil "--old-bin FILE" "The older server, with which the nemesis upgrade begins"
     :validate [programs/executable? "is not an executable file"]]
+   [nil "--node-env FILE" "Use the settings in this node.env instead of the test tuning"
+    :validate readable-file]
+   [nil "--node-flags FLAGS" "The same with flags, as in '--election-timeout-ms 1000'"
+    :multi true
+    :update-fn #(str/trim (str %1 " " %2))]
    [nil "--shared FOLDER" "A folder that all nodes share, for scans, locks and pools"
     :default "/shared"]
    [nil "--tls" "Use TLS, with certificates created for this run"]

@@ -26,11 +26,16 @@
    :folder        (str (store/path test))
    :result-file   (some-> (:result-file test) io/file .getAbsolutePath)})
 
+(defn- node-settings
+  [{{:keys [election-timeout-ms notes]} :node-settings}]
+  {:election-timeout-ms election-timeout-ms
+   :settings-notes      notes})
+
 (defn write!
   "Returns the :verdict of `gossip-verify`, and the :report as text."
   [test findings]
   (let [result (verify/check! (.getCanonicalPath (store/path! test))
-                              (merge (settings test) findings)
+                              (merge (settings test) (node-settings test) findings)
                               #(info %))]
     (when-let [error (:error (:verdict result))]
       (warn "gossip-verify gave no verdict:" error))

@@ -7,7 +7,7 @@
 (defn- shell-quote
   [value]
   (let [text (str value)]
-    (if (re-find #"[^\w./,-]" text)
+    (if (re-find #"^$|[^\w./,-]" text)
       (str "'" (str/replace text "'" "'\\''") "'")
       text)))
 
@@ -41,6 +41,7 @@
    ["--faults" (:faults test)]
    ["--bin" (unless-default (:default-bin test programs/worker) (:bin test))]
    ["--old-bin" (:old-bin test)]
+   ["--node-flags" (:flags (:node-settings test))]
    ["--mutant" (:mutant test)]
    ["--shared" (unless-default "/shared" (:shared test))]
    ["--username" (unless-default "root" (:username test))]

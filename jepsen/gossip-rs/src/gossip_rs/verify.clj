@@ -62,7 +62,7 @@
     "shard-acquisition"))
 
 (defn- plan-flags
-  [{:keys [nodes mutant], :as options}]
+  [{:keys [nodes mutant node-env node-flags], :as options}]
   (for [[flag value]
         {"--workload"         (criteria (:workload options))
          "--nemesis"          (custom/planned-as (:nemesis options))
@@ -80,8 +80,11 @@
          "--faults"           (:faults options)
          "--old-bin"          (:old-bin options)
          "--tls"              (:tls options)
+         "--node-env"         node-env
+         "--node-flags"       node-flags
+         "--custom-effects"   (custom/effects? options)
          "--mutant"           mutant
-         "--worker"           (when mutant
+         "--worker"           (when (or mutant node-env node-flags)
                                 (.getAbsolutePath (io/file (:bin options))))}
         :when value]
     (if (true? value)
@@ -100,6 +103,8 @@
     :large-writes      the sizes of the requests that fill narrow links, in bytes
     :quiet-phase       its :tries and :interval-ms, or nil in a short run
     :tuning            the nodes' :snapshot-entries and :env, from planner 4 on
+    :node-settings     the operator's :flags, :env and :election-timeout-ms, with
+                       :notes on them. They replace the tuning
     :fault-points?     whether the schedule arms fault points
     :harness-mutant?   whether the planted bug is in the test, not the program
     :scanner-mutant?   whether it is in the scanners, not the nodes

@@ -88,10 +88,16 @@
           (is (= (select-keys plan [:nemesis :schedule])
                  (select-keys again [:nemesis :schedule]))))))))
 
-(deftest only-a-custom-nemesis-without-effects-may-overlap
+(deftest a-custom-nemesis-may-overlap-others
   (is (map? (prepare "test --nemesis combined,admin")))
-  (is (re-find #"not overlap" (prepare "test --nemesis combined,rolling-restart")))
+  (is (map? (prepare "test --nemesis combined,rolling-restart")))
   (is (re-find #"name one of admin" (prepare "test --nemesis custom"))))
+
+(deftest the-operators-settings-replace-the-tuning
+  (let [[plan] (:plans (prepare "test --nemesis combined --node-flags --threads=2"))]
+    (is (nil? (:tuning plan)))
+    (is (= {"GOSSIP_THREADS" "2"} (:env (:node-settings plan)))))
+  (is (re-find #"no such setting" (prepare "test --node-flags --thread=2"))))
 
 (deftest a-mistake-in-a-custom-nemesis-is-refused-before-the-run
   (are [extra message] (with-redefs [custom/package (constantly

@@ -35,10 +35,12 @@ pub(crate) struct Health<'a> {
     /// For the time of each acknowledgement, the highest log index acknowledged until then.
     committed: Vec<(i64, i64)>,
     pub(crate) large_writes: Vec<Call<'a>>,
+    /// How much longer than by default a change of leader may take, in nanoseconds. Every bound grows by it.
+    pub(crate) election_time: i64,
 }
 
 impl<'a> Health<'a> {
-    pub(crate) fn new(ops: &'a [Op], calls: &[Call<'a>]) -> Self {
+    pub(crate) fn new(ops: &'a [Op], calls: &[Call<'a>], election_time: i64) -> Self {
         let mut probes: HashMap<Name<'a>, Vec<Probe<'a>>> = HashMap::new();
         for (node, probe) in calls.iter().filter_map(probe) {
             probes.entry(node).or_default().push(probe);
@@ -55,7 +57,7 @@ impl<'a> Health<'a> {
         let large_writes = calls.iter().filter(|call| call.f() == LARGE_WRITE && !call.failed()).copied().collect();
         let spans = spans(ops);
         let disturbed = spans.iter().filter(|span| impairs(span)).map(|span| (span.from, span.to)).collect();
-        Health { spans, disturbed, probes, committed, large_writes }
+        Health { spans, disturbed, probes, committed, large_writes, election_time }
     }
 
     /// The probes of the span's node that began after its end.

@@ -100,7 +100,7 @@ fn recovered_from(span: &Span<'_>, health: &Health<'_>) -> i64 {
     let serves = health.serves_again(span).unwrap_or(i64::MAX);
     let disk = health.disk_time(span.node.as_deref().as_slice(), a2::RECOVERY_SYNCS, span.to, serves);
     let transfer = health.transfer_time(span.from, span.to, serves);
-    serves.min(span.to.saturating_add(a2::BOUND + disk).saturating_add(transfer))
+    serves.min(span.to.saturating_add(a2::bound(health) + disk).saturating_add(transfer))
 }
 
 /// Whether the other nodes redirect clients to a leader that they cannot reach.
@@ -117,9 +117,10 @@ pub(super) fn bound(health: &Health<'_>, majority: &[&str], part: Outage) -> i64
     let active = faults().filter(|span| span.overlaps(part.from, part.to));
     let silent: BTreeSet<_> = active.filter(|span| span.has(&silencing)).map(|span| &span.node).collect();
     // Slow disks alone are no reason for an election.
-    let may_elect = faults().any(|span| span.overlaps(part.from.saturating_sub(a2::BOUND), part.to));
+    let may_elect = faults().any(|span| span.overlaps(part.from.saturating_sub(a2::bound(health)), part.to));
     let syncs = COMMIT_SYNCS + if may_elect { ELECTION_SYNCS } else { 0 };
     BOUND
+        + health.election_time
         + CLIENT_TIMEOUT * silent.len().saturating_sub(1) as i64
         + health.disk_time(majority, syncs, part.from, part.to)
         + health.transfer_time(part.from, part.from, part.to)

@@ -17,10 +17,15 @@ use crate::findings::{Tally, Violation};
 use crate::history::{Call, Value, seconds};
 
 /// In nanoseconds.
-pub(super) const BOUND: i64 = 5_000_000_000;
+const BOUND: i64 = 5_000_000_000;
 /// The syncs that a recovery may need: to open the data folder, record the node's start at its peers, elect a leader and install
 /// a snapshot.
 pub(super) const RECOVERY_SYNCS: i64 = 24;
+
+/// The time for a recovery on a fast machine, disk and network.
+pub(super) fn bound(health: &Health<'_>) -> i64 {
+    BOUND + health.election_time
+}
 
 /// `stall` returns for how long the machine stalled between two times.
 pub(crate) fn check(
@@ -48,7 +53,8 @@ pub(crate) fn check(
                 continue;
             }
             let disks = disk_time(span, health, &windows, from, probe.end);
-            let bound = BOUND + stall(from, probe.end) + disks + health.transfer_time(span.from, from, probe.end);
+            let bound =
+                bound(health) + stall(from, probe.end) + disks + health.transfer_time(span.from, from, probe.end);
             if asked - from <= bound {
                 continue;
             }
@@ -90,7 +96,8 @@ fn stays_unready(
         }
         first.take_if(|first| !health.is_undisturbed(first.time(), report.time()));
         let since = first.get_or_insert(report);
-        let (lasted, bound) = (report.time().saturating_sub(since.time()), BOUND + stall(since.time(), report.time()));
+        let lasted = report.time().saturating_sub(since.time());
+        let bound = bound(health) + stall(since.time(), report.time());
         if lasted > bound {
             let (lasted, bound) = (seconds(lasted), seconds(bound));
             let message =

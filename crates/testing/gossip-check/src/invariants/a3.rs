@@ -67,7 +67,8 @@ pub(crate) fn check(
             if happened || message.is_some() {
                 outcome.tally.add(message.map(|message| facts.violation(message, [wait.end()])));
                 (has_result, in_a_row) = (true, 0);
-            } else if health.is_undisturbed(wait.time().saturating_sub(a2::BOUND), wait.end_time().unwrap_or(i64::MAX))
+            } else if health
+                .is_undisturbed(wait.time().saturating_sub(a2::bound(health)), wait.end_time().unwrap_or(i64::MAX))
             {
                 in_a_row += 1;
                 most_in_a_row = most_in_a_row.max(in_a_row);

@@ -46,7 +46,7 @@ pub(crate) fn check(
         if ending.overlap(before, after) {
             continue;
         }
-        let bound = BOUND + stall(asked.saturating_sub(2 * BOUND), answered);
+        let bound = BOUND + health.election_time + stall(asked.saturating_sub(2 * BOUND), answered);
         let since = asked.saturating_sub(bound);
         let needed = health.committed(since);
         halting.extend(std::iter::from_fn(|| upcoming.next_if(|(span, _)| span.from <= asked)));

@@ -16,8 +16,6 @@ use crate::findings::{Tally, Violation};
 use crate::history::{Call, Name, name, seconds};
 use crate::periods::Periods;
 
-/// How long after a fault's end it may still cause an election. All times are in nanoseconds.
-const SETTLING: i64 = a2::BOUND;
 /// How long after a delay it may still cause an election.
 const AFTER_DELAY: i64 = 2_000_000_000;
 /// A fault or a delay may be recorded this long after it took effect.
@@ -59,7 +57,7 @@ pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclu
         if any_between(&unsettled, from, to) {
             continue;
         }
-        if is_new_term && any_between(&delays, from.saturating_sub(AFTER_DELAY), to) {
+        if is_new_term && any_between(&delays, from.saturating_sub(AFTER_DELAY + health.election_time), to) {
             outcome.excused += 1;
         } else if is_new_term {
             outcome.tally.add(Some(violation(facts, health, earlier, report)));
@@ -80,7 +78,7 @@ fn unsettled_by(span: &Span<'_>, health: &Health<'_>) -> Option<(i64, i64)> {
     let affects_nodes = impairs(span) || span.fault == Fault::Custom;
     // A sync that is in progress outlasts the fault.
     let end = health.votes_from(span).saturating_add(span.sync_delay().unwrap_or(0));
-    (affects_nodes && span.link_rate().is_none()).then(|| (span.from, end.saturating_add(SETTLING)))
+    (affects_nodes && span.link_rate().is_none()).then(|| (span.from, end.saturating_add(a2::bound(health))))
 }
 
 /// When each committed write stopped occupying narrow links, if it did so for a long time.

@@ -13,11 +13,13 @@ use crate::periods::Periods;
 use crate::service::Request;
 
 /// The errors that faults, elections and load can cause. They say nothing about runs and shards.
-const TRANSIENT: [&str; 12] = [
+const TRANSIENT: [&str; 13] = [
     "deadline",
     "leadership-lost",
     "lease-lost",
     "level-too-low",
+    // Jepsen's nemesis has discarded the response.
+    "lost",
     "not-leader",
     "overloaded",
     "read-unconfirmed",
@@ -56,12 +58,12 @@ fn is_rightly_invalid(call: &Call<'_>) -> bool {
 }
 
 /// The time in which a fault can have caused a call's error.
-fn exposure(call: &Call<'_>) -> (i64, i64) {
-    (call.time().saturating_sub(a2::BOUND), call.end_time().unwrap_or(i64::MAX).saturating_add(RECORDING))
+fn exposure(call: &Call<'_>, health: &Health<'_>) -> (i64, i64) {
+    (call.time().saturating_sub(a2::bound(health)), call.end_time().unwrap_or(i64::MAX).saturating_add(RECORDING))
 }
 
 fn is_undisturbed(call: &Call<'_>, health: &Health<'_>) -> bool {
-    let (from, to) = exposure(call);
+    let (from, to) = exposure(call, health);
     health.is_undisturbed(from, to)
 }
 
@@ -103,7 +105,7 @@ pub(crate) fn never_decided(calls: &[Call<'_>], health: &Health<'_>) -> Vec<Stri
 /// The errors that only a fault could explain. `stall` returns for how long the machine stalled between two times.
 pub(crate) fn without_fault(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i64) -> i64) -> Vec<String> {
     let is_unexplained = |call: &&Call<'_>| {
-        let (from, to) = exposure(call);
+        let (from, to) = exposure(call, health);
         is_of_service(call.f())
             && is_transport_error(call)
             && is_undisturbed(call, health)
@@ -143,7 +145,7 @@ fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i
         let mut has_no_fault = || match &subject {
             Subject::Kind(_) => is_undisturbed(call, health),
             Subject::Node(node) => {
-                let (from, to) = exposure(call);
+                let (from, to) = exposure(call, health);
                 !node_faults.entry(node.clone()).or_insert_with(|| faults_of(node, health)).overlap(from, to)
             }
         };
@@ -154,7 +156,7 @@ fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i
         let (first, count) = failing.entry(subject.clone()).or_insert((call, 0));
         *count += 1;
         let lasted = end.saturating_sub(first.time());
-        if *count >= MANY_IN_A_ROW && lasted > a1::BOUND + stall(first.time(), end) {
+        if *count >= MANY_IN_A_ROW && lasted > a1::BOUND + health.election_time + stall(first.time(), end) {
             let what = match &subject {
                 Subject::Kind(f) => format!("every :{f} failed"),
                 Subject::Node(node) => format!("node {node} did not respond"),

@@ -18,7 +18,8 @@ pub(super) fn check(
 ) -> Result<(Availability, Vec<Check>), HistoryError> {
     // `facts` omits the calls of runs with ambiguous names, which show availability like any others.
     let calls = history::calls(facts.ops)?;
-    let (writes, health) = (Writes::new(&calls), Health::new(facts.ops, &calls));
+    let writes = Writes::new(&calls);
+    let health = Health::new(facts.ops, &calls, options.election_time_ns);
     let measured = Availability::measure(&writes, &health);
     let errors = of_errors(&calls, &health, options, is_replayed);
     let unchecked = |why: &str| {

@@ -24,7 +24,7 @@ pub(super) fn recoveries(availability: &Availability) -> Vec<String> {
     let mut lines = Vec::new();
     for kind in sorted.chunk_by(|a, b| a.fault == b.fault) {
         let outage = kind.iter().map(|recovery| recovery.outage).max().unwrap_or(0);
-        let mut label = format!("{:<14}{:>6.1} s", kind[0].fault, outage as f64 / 1e9);
+        let mut label = format!("{:<15}{:>5.1} s", kind[0].fault, outage as f64 / 1e9);
         let measured = kind.iter().filter_map(|recovery| recovery.time);
         let mut times: Vec<String> = measured.map(|ns| format!("{:.1}", ns as f64 / 1e9)).collect();
         if times.len() < kind.len() {

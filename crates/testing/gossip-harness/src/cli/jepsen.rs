@@ -16,7 +16,7 @@ use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 use serde::de::DeserializeOwned;
 
-use super::options::{self, RunArgs};
+use super::options::{self, RunArgs, Spec};
 use super::refuse;
 use crate::cluster::{Tuning, logs};
 use crate::load::scan;
@@ -32,7 +32,7 @@ use crate::run::verdict::{Conditions, Criteria, RULES, Steps};
 
 /// Prints a run's plan as one EDN map: the fault schedule and the settings that the Jepsen tier needs.
 pub(super) fn plan(args: &RunArgs) -> u8 {
-    let spec = match args.spec().and_then(|spec| spec.probe_mutant().map(|()| spec)) {
+    let spec = match args.spec().and_then(|spec| spec.probe_mutant().and(spec.probe_settings()).map(|()| spec)) {
         Ok(spec) => spec,
         Err(line) => return refuse(&line),
     };
@@ -46,6 +46,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         run.schedule().beginnings().into_iter().map(|index| or_nil(index.map(|index| index.to_string()))).collect();
     let large_writes: Vec<u64> = run.schedule().narrowest_links().into_iter().flat_map(large_writes::sizes).collect();
     let quiet_phase = format!("{{:tries {} :interval-ms {}}}", quiet::TRIES, quiet::INTERVAL.as_millis());
+    let is_tuned = spec.planner.tests_limits() && spec.settings.is_none();
     let lines = [
         format!(
             "{{:workload {:?} :nemesis {:?} :seed {} :lease-ms {} :digest {:?}",
@@ -61,7 +62,8 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         format!(":records-syncs? {}", run.schedule().records_syncs()),
         format!(":large-writes {large_writes:?}"),
         format!(":quiet-phase {}", or_nil((spec.time_limit >= quiet::MIN_TIME_LIMIT_S).then_some(quiet_phase))),
-        format!(":tuning {}", or_nil(spec.planner.tests_limits().then(|| tuning_edn(&spec.tuning())))),
+        format!(":tuning {}", or_nil(is_tuned.then(|| tuning_edn(&spec.tuning())))),
+        format!(":node-settings {}", or_nil(settings_edn(&spec))),
         format!(":fault-points? {}", run.schedule().arms_points()),
         format!(":harness-mutant? {}", spec.mutant != spec.compiled_mutant().cloned()),
         format!(":scanner-mutant? {}", spec.mutant.as_deref().is_some_and(scan::is_of_scanner)),
@@ -76,9 +78,24 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
     0
 }
 
+fn variables_edn(variables: &[(&str, String)]) -> String {
+    let entries: Vec<String> = variables.iter().map(|(name, value)| format!("{name:?} {value:?}")).collect();
+    format!("{{{}}}", entries.join(" "))
+}
+
 fn tuning_edn(tuning: &Tuning) -> String {
-    let variables: Vec<String> = tuning.variables().iter().map(|(name, value)| format!("{name:?} {value:?}")).collect();
-    format!("{{:snapshot-entries {} :env {{{}}}}}", tuning.snapshot_entries, variables.join(" "))
+    format!("{{:snapshot-entries {} :env {}}}", tuning.snapshot_entries, variables_edn(&tuning.variables()))
+}
+
+fn settings_edn(spec: &Spec) -> Option<String> {
+    let settings = spec.settings.as_ref()?;
+    Some(format!(
+        "{{:flags {:?} :env {} :election-timeout-ms {} :notes {:?}}}",
+        settings.flags(),
+        variables_edn(&settings.variables()),
+        settings.election_timeout_ms().unwrap_or(gossip_common::ELECTION_TIMEOUT_MS),
+        spec.settings_notes()
+    ))
 }
 
 /// Measures CPU starvation until standard input ends, and stores the result in a run's folder.
@@ -173,8 +190,10 @@ impl RunMetadata {
             // Only a node that shares the monitor's machine has this log.
             node_load.add_log(&fs::read_to_string(folder.file(&node).join("cpu.log")).unwrap_or_default());
         }
+        let timeout = "election-timeout-ms";
         Ok(Conditions {
             node_load,
+            election_timeout_ms: self.0.some(timeout).map(|_| self.number(timeout)).transpose()?,
             rules: rules.map_or(Ok(Conditions::default().rules), u32::try_from)?,
             steps: self.0.some("steps").map(steps).transpose()?,
             replayed: self.flag("replayed?"),
@@ -221,7 +240,8 @@ impl RunMetadata {
             if self.flag("retryable?") { &mut diagnostics.missing_evidence } else { &mut diagnostics.harness };
         of_crash.extend(self.optional_text("crash")?.map(|crash| format!("the run crashed: {crash}")));
         diagnostics.harness.extend(self.texts("doubts"));
-        diagnostics.notes = self.texts("notes");
+        diagnostics.missing_evidence.extend(self.texts("missing-evidence"));
+        diagnostics.notes = [self.texts("settings-notes"), self.texts("notes")].concat();
         diagnostics.notes.extend(self.optional_text("scan-skipped")?.map(|why| format!("scan not checked: {why}")));
         Ok(diagnostics)
     }

@@ -7,6 +7,7 @@ use clap::Args;
 use gossip_check::report::stderr;
 
 use super::jepsen_options::{Concurrency, Nodes, RemoteArgs};
+use crate::cluster::Settings;
 use crate::faults::schedule::{Nemesis, Planner, Schedule};
 use crate::load::workload::Kind;
 use crate::rng::fresh_seed;
@@ -105,6 +106,18 @@ pub struct CommonArgs {
     /// Keep the cluster at this level, as an operator does who may roll back
     #[arg(long, value_name = "LEVEL")]
     pub hold_level: Option<u32>,
+    /// Start the nodes with the settings in this node.env, instead of the test tuning
+    #[arg(long, value_name = "FILE")]
+    node_env: Option<PathBuf>,
+    /// Start the nodes with these flags, as in '--election-timeout-ms 1000', instead of the test tuning. They override --node-env
+    #[arg(long, value_name = "FLAGS", allow_hyphen_values = true)]
+    node_flags: Vec<String>,
+    /// The content of both. It is read only once, because the file may be a pipe.
+    #[arg(skip)]
+    settings: OnceLock<Result<Option<Settings>, String>>,
+    /// The custom steps restart or interrupt their nodes
+    #[arg(long, hide = true)]
+    custom_effects: bool,
     /// The folder for the results
     #[arg(long, env = "GOSSIP_STORE", default_value = "store")]
     pub store: PathBuf,
@@ -152,6 +165,7 @@ impl CommonArgs {
                 interval_ms: self.nemesis_interval,
                 overlap: self.overlap,
                 long_faults: self.long_faults,
+                custom_effects: self.custom_effects,
             },
             replay: self.replay()?,
             mutant: self.mutant.clone(),
@@ -160,10 +174,17 @@ impl CommonArgs {
             tls: self.tls,
             flood: self.flood,
             hold_level: self.hold_level,
+            settings: self.settings.get_or_init(|| self.read_settings()).clone()?,
             store: self.store.clone(),
         };
         spec.check()?;
         Ok(spec)
+    }
+
+    fn read_settings(&self) -> Result<Option<Settings>, String> {
+        let is_given = self.node_env.is_some() || !self.node_flags.is_empty();
+        let settings = is_given.then(|| Settings::read(self.node_env.as_deref(), &self.node_flags.join(" ")));
+        settings.transpose().map_err(|error| format!("{error:#}"))
     }
 
     fn replay(&self) -> Result<Option<Replay>, String> {
@@ -206,10 +227,12 @@ mod tests {
     }
 
     fn spec(line: &str) -> Result<Spec, String> {
-        gossip_flags::parse_without_variables::<Line>(std::iter::once("test").chain(line.split_whitespace()))
-            .unwrap()
-            .run
-            .spec()
+        gossip_flags::parse_without_variables::<Line>(
+            shlex::split(&format!("test {line}")).unwrap().iter().map(String::as_str),
+        )
+        .unwrap()
+        .run
+        .spec()
     }
 
     #[test]
@@ -282,6 +305,34 @@ mod tests {
         assert_eq!(spec(both.command().strip_prefix("gossip-verify test ").unwrap()).unwrap(), both);
         assert!(spec("--nemesis kill,pratition").unwrap_err().contains("--nemesis pratition"));
         assert!(spec("--nemesis disk,kill --nodes 1").unwrap_err().contains("--nodes 1"));
+    }
+
+    #[test]
+    fn the_operators_settings_replace_the_tuning_and_are_in_the_printed_command() {
+        for (flags, variables) in [("", Vec::new()), ("--threads=2", vec![("GOSSIP_THREADS", "2".to_owned())])] {
+            let run = spec(&format!("--nemesis combined --node-flags '{flags}'")).unwrap();
+            assert_eq!(run.local_variables(), variables);
+            assert!(run.settings_notes().iter().any(|note| note.contains("--clock-control")));
+            assert_eq!(spec(run.command().trim_start_matches("gossip-verify test")), Ok(run));
+        }
+    }
+
+    #[test]
+    fn custom_steps_with_effects_overlap_partitions_but_no_kill_or_pause() {
+        use crate::faults::schedule::Action;
+        let overlapped = |option: &str| {
+            let schedule =
+                spec(&format!("--nemesis combined,custom --time-limit 600 --seed 1 {option}")).unwrap().schedule();
+            let faults = schedule.beginnings().into_iter().enumerate().filter_map(|(end, start)| Some(start?..end));
+            let faults = faults.map(|fault| &schedule.steps[fault]);
+            let with_custom = faults.filter(|steps| steps.iter().any(|step| matches!(step.action, Action::Custom(_))));
+            with_custom.map(|steps| steps[0].action.clone()).collect::<Vec<_>>()
+        };
+        let halts = |action: &Action| matches!(action, Action::Kill(_) | Action::Pause(_));
+        assert!(overlapped("").iter().any(halts));
+        let with_effects = overlapped("--custom-effects");
+        assert!(!with_effects.iter().any(halts));
+        assert!(with_effects.iter().any(|action| matches!(action, Action::StartPartition(..))));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use self::changes::Change;
 use self::members::Membership;
 use super::certs::Certs;
-use super::{Environment, Points, Port, Process, Tuning, Watchdog, Wiring};
+use super::{Environment, Points, Port, Process, Watchdog, Wiring};
 use crate::cluster::logs;
 use crate::cluster::machine::Machine;
 use crate::faults::power_loss::{self, Disk};
@@ -64,8 +64,8 @@ pub struct Plan {
     pub records_syncs: bool,
     /// Whether the nodes have fault points.
     pub fault_points: bool,
-    /// The nodes' internal sizes and limits.
-    pub tuning: Tuning,
+    /// The nodes' sizes, limits and timeouts.
+    pub variables: Vec<(&'static str, String)>,
     /// The backup from which the nodes are restored before they start.
     pub backup: Option<PathBuf>,
     /// The folder for the nodes' logs.
@@ -164,7 +164,7 @@ impl Cluster {
             let metrics_port = Port::take().context("cannot reserve a port")?;
             let mut environment =
                 vec![("GOSSIP_METRICS_LISTEN", format!("127.0.0.1:{}", metrics_port.number()).into())];
-            environment.extend(plan.tuning.variables().into_iter().map(|(name, value)| (name, value.into())));
+            environment.extend(plan.variables.iter().map(|(name, value)| (*name, value.into())));
             environment.extend(plan.fault_points.then(|| ("GOSSIP_FAULT_POINTS", points.folder.clone())));
             environment.extend(disk.iter().flat_map(|disk| disk.environment(plan.mutant.as_deref())));
             process.set_environment(environment);
@@ -242,8 +242,6 @@ impl Cluster {
             "json",
             "--log",
             "info,gossip_storage=debug",
-            "--snapshot-entries",
-            &self.plan.tuning.snapshot_entries.to_string(),
             "--unsafe-testing",
             "--clock-control",
             &node.clock.display().to_string(),

@@ -69,17 +69,20 @@ impl Tuning {
         tuning
     }
 
-    /// Shortens the election timeout for a quarter of the seeds. A longer one would exceed the bounds of availability.
+    /// Shortens the election timeout for a quarter of the seeds.
     #[must_use]
     pub fn with_election_timeout(self, seed: u64) -> Self {
         let is_short = Stream::new(seed, "election-timeout").chance(25);
         Tuning { election_timeout_ms: is_short.then_some(SHORT_ELECTION_TIMEOUT_MS), ..self }
     }
 
-    /// The node's variables for everything but `snapshot_entries`. Earlier releases ignore those that they do not know.
+    /// The node's variables. Earlier releases ignore those that they do not know.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
-        let mut variables =
-            vec![("GOSSIP_TUNING", self.variable.clone()), ("GOSSIP_THREADS", self.threads.to_string())];
+        let mut variables = vec![
+            ("GOSSIP_SNAPSHOT_ENTRIES", self.snapshot_entries.to_string()),
+            ("GOSSIP_TUNING", self.variable.clone()),
+            ("GOSSIP_THREADS", self.threads.to_string()),
+        ];
         variables.extend(LIMITS.iter().zip(&self.limits).map(|((_, name, _), value)| (*name, value.to_string())));
         variables.extend(self.election_timeout_ms.map(|value| ("GOSSIP_ELECTION_TIMEOUT_MS", value.to_string())));
         variables

@@ -93,7 +93,14 @@ impl Run {
     /// The conditions that are known before the run starts.
     fn conditions(&self) -> Conditions {
         let replayed = self.spec.replay.is_some();
-        Conditions { rules: RULES, replayed, must_overlap: self.spec.must_overlap(), ..Conditions::default() }
+        let election_timeout_ms = self.spec.election_timeout_ms();
+        Conditions {
+            rules: RULES,
+            replayed,
+            election_timeout_ms,
+            must_overlap: self.spec.must_overlap(),
+            ..Conditions::default()
+        }
     }
 
     /// How many faults are planned.
@@ -110,6 +117,9 @@ impl Run {
         let folder = Folder::create(&spec.store, &format!("{}-{}", spec.workload.name(), spec.nemesis.name()))?;
         folder.write("schedule.edn", &self.schedule.to_edn())?;
         progress.print(&format!("starting {} nodes; results in {}", spec.nodes, folder.path().display()));
+        if spec.settings.is_some() {
+            spec.local_notes().iter().for_each(|note| progress.print(note));
+        }
         let binary = spec.binary().map_err(anyhow::Error::msg)?;
         folder.write(BUILD_FILE, &spec.build().map_err(anyhow::Error::msg)?)?;
         let logs = folder.path().to_owned();
@@ -124,7 +134,7 @@ impl Run {
             hold_level: spec.hold_level,
             records_syncs: self.schedule.records_syncs(),
             fault_points: self.schedule.arms_points(),
-            tuning: spec.local_tuning(),
+            variables: spec.local_variables(),
             backup: None,
             logs,
         };
@@ -154,7 +164,7 @@ impl Run {
         let (coverage, mut checkers) = (stage.coverage.clone(), std::mem::take(&mut stage.checkers));
         let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
         store.put("executed.edn", Ok(executed.to_edn()));
-        diagnostics.notes.push(format!("tuning: {}", spec.local_tuning()));
+        diagnostics.notes.extend(spec.local_notes());
         let Measured { periods: starved, delays, node_load } = monitor.finish();
         let starvation = starvation::in_history(&starved, &node_load, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));

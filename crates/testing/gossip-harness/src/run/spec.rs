@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::cluster::Tuning;
+use crate::cluster::{Settings, Tuning};
 use crate::faults::power_loss;
 use crate::faults::schedule::{Action, Nemesis, Planner, Schedule, Shape};
 use crate::load::workload::Kind;
@@ -55,6 +55,8 @@ pub struct Spec {
     pub flood: Option<usize>,
     /// The level above which the cluster does not rise.
     pub hold_level: Option<u32>,
+    /// The operator's server settings, which replace the tuning.
+    pub settings: Option<Settings>,
     /// The folder for the results.
     pub store: PathBuf,
 }
@@ -105,6 +107,7 @@ impl Spec {
             }
         }
         self.probe_held_level()?;
+        self.probe_settings()?;
         let scanner = scan::binary(&binary);
         if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
             return Err(format!("--worker {}: the gossip-scan in the same folder does not run", binary.display()));
@@ -114,6 +117,21 @@ impl Spec {
             return Err(format!("--worker {}: the gossipctl in the same folder does not run", binary.display()));
         }
         self.probe_mutant()
+    }
+
+    /// Checks that the node's binary accepts the operator's settings.
+    ///
+    /// # Errors
+    /// The binary's own message.
+    pub fn probe_settings(&self) -> Result<(), String> {
+        let Some(flags) = self.settings.as_ref().map(Settings::flags) else { return Ok(()) };
+        let arguments: Vec<&str> = flags.split_whitespace().chain(["--help"]).collect();
+        // In Jepsen, the binary may be for another kind of machine. The nodes then report the error.
+        let Ok(response) = ask("--worker", &self.binary()?, &arguments) else { return Ok(()) };
+        match String::from_utf8_lossy(&response.stderr).lines().next().filter(|_| response.status.code() == Some(2)) {
+            Some(error) => Err(format!("the server refuses its settings: {}", error.trim_start_matches("error: "))),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a level that the node's build does not have, because the run would pass without holding anything.
@@ -268,7 +286,7 @@ impl Spec {
     }
 
     fn check_held_level(&self) -> Result<(), String> {
-        let Some(level) = self.hold_level else { return Ok(()) };
+        let Some(level) = self.hold_level.or_else(|| self.settings.as_ref()?.hold_level()) else { return Ok(()) };
         // Level 3 added quotas, locks, pools and table jobs.
         let needed = if self.workload.uses_gossipctl() || self.flood.is_some() { 3 } else { 2 };
         if level < needed {
@@ -313,9 +331,44 @@ impl Spec {
 
     /// Like [`Spec::tuning`], with the election timeout of a local run. That varies only under `combined`, because
     /// other runs have long periods in which the leader must be stable, which is promised only for the default.
-    pub fn local_tuning(&self) -> Tuning {
+    fn local_tuning(&self) -> Tuning {
         let varies = self.planner.tests_limits() && self.nemesis == Nemesis::Combined;
         if varies { self.tuning().with_election_timeout(self.seed) } else { self.tuning() }
+    }
+
+    /// The variables of a local run's nodes.
+    pub fn local_variables(&self) -> Vec<(&'static str, String)> {
+        self.settings.as_ref().map_or_else(|| self.local_tuning().variables(), Settings::variables)
+    }
+
+    /// How a local run's nodes are configured.
+    pub fn local_notes(&self) -> Vec<String> {
+        if self.settings.is_none() {
+            return vec![format!("tuning: {}", self.local_tuning())];
+        }
+        let proxies = "test hook: local nodes always need --unsafe-testing, to reach each other through proxies";
+        self.settings_notes().into_iter().chain([proxies.to_owned()]).collect()
+    }
+
+    /// The operator's settings, and the test hooks that the faults add to them. Empty without such settings.
+    pub fn settings_notes(&self) -> Vec<String> {
+        let Some(settings) = &self.settings else { return Vec::new() };
+        let schedule = self.schedule();
+        let hooks = [
+            (
+                schedule.has(|action| matches!(action, Action::Skew(..))),
+                "clock skew needs --unsafe-testing --clock-control",
+            ),
+            (schedule.arms_points(), "fault points need --unsafe-testing --fault-points"),
+            (schedule.records_syncs(), "power loss and slow disks need a library that is preloaded into the server"),
+        ];
+        let needed = hooks.iter().filter(|(is_needed, _)| *is_needed).map(|(_, hook)| format!("test hook: {hook}"));
+        settings.notes().into_iter().chain(needed).collect()
+    }
+
+    /// The election timeout that the operator has set.
+    pub fn election_timeout_ms(&self) -> Option<u64> {
+        self.settings.as_ref()?.election_timeout_ms()
     }
 
     /// The planner version that repeats this run. With a stored schedule, it still selects the tuning.
@@ -370,6 +423,9 @@ impl Spec {
         }
         if let Some(level) = self.hold_level {
             line += &format!(" --hold-level {level}");
+        }
+        if let Some(settings) = &self.settings {
+            line += &format!(" --node-flags '{}'", settings.flags());
         }
         line
     }

@@ -28,6 +28,9 @@ pub const RULES: u32 = 6;
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
 
+/// A change of leader takes up to two timeouts until the first round of votes. If that round fails, the timeout doubles.
+const TIMEOUTS_PER_ELECTION: i64 = 6;
+
 /// The start of the harness problem that reports a full disk or another exhausted resource.
 pub const OUT_OF_RESOURCES: &str = "the machine ran out of resources";
 
@@ -56,6 +59,9 @@ pub struct Conditions {
     /// A scan ran beside the workload, so invariant S9 is required.
     #[serde(default)]
     pub scanned: bool,
+    /// The election timeout that the operator has set.
+    #[serde(default)]
+    pub election_timeout_ms: Option<u64>,
     /// When the machine was starved of CPU.
     pub starved: Vec<Period>,
     /// See [`starvation::Measured::delays`].
@@ -84,6 +90,7 @@ impl Default for Conditions {
             replayed: false,
             must_overlap: false,
             scanned: false,
+            election_timeout_ms: None,
             starved: Vec::new(),
             delays: Vec::new(),
             node_load: NodeLoad::default(),
@@ -95,6 +102,12 @@ impl Default for Conditions {
 }
 
 impl Conditions {
+    /// How much longer than by default a change of leader may take, in nanoseconds.
+    fn election_time_ns(&self) -> i64 {
+        let excess_ms = self.election_timeout_ms.unwrap_or(0).saturating_sub(gossip_common::ELECTION_TIMEOUT_MS);
+        i64::from(u16::try_from(excess_ms).unwrap_or(u16::MAX)) * TIMEOUTS_PER_ELECTION * 1_000_000
+    }
+
     /// When other programs starved the machine, on the clock of a history that began at `zero_ms`.
     pub fn starvation(&self, zero_ms: u64) -> Starvation {
         starvation::in_history(&self.starved, &self.node_load, zero_ms)
@@ -126,6 +139,10 @@ impl Criteria<'_> {
             options.availability_of = None;
         }
         self.check_schedule(&recording.ops, diagnostics);
+        if options.election_time_ns > 0 {
+            let seconds = options.election_time_ns as f64 / 1e9;
+            diagnostics.notes.push(format!("the election timeout adds {seconds:.1} s to the bounds of A1 to A5"));
+        }
         diagnostics.notes.extend(events::summary(&self.conditions.events));
         diagnostics
             .notes
@@ -167,6 +184,7 @@ impl Criteria<'_> {
             must_happen: self.must_happen(),
             starvation: self.conditions.starvation(self.zero_ms),
             availability_of: (self.conditions.rules >= 3).then(|| self.nodes.to_vec()),
+            election_time_ns: self.conditions.election_time_ns(),
             forbid_false_deaths: self.conditions.rules >= 3,
             // Older builds do not promise it.
             stable_leader: self.conditions.rules >= 5 && !self.nemesis.rows().any(|row| row.needs_old_bin),

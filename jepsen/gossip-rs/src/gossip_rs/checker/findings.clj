@@ -101,6 +101,10 @@
   [{:keys [value error]}]
   (str "a step of " (:name value) " failed: " (if (vector? error) (second error) error)))
 
+(defn- skipped?
+  [{:keys [error]}]
+  (and (vector? error) (= :skipped (first error))))
+
 (defn custom-doubts
   "Why the custom steps keep a run from passing. Each nemesis needs a step that
   succeeded. A failed step with effects excuses its nodes for the rest of the run."
@@ -111,6 +115,7 @@
     (concat (for [name (remove effective? (custom/names-in schedule))]
               (str "no step of " name " took effect"))
             (->> (filter failed? steps)
+                 (remove skipped?)
                  (filter (fn [{:keys [value]}]
                            (or (seq (:effects value)) (not (effective? (:name value))))))
                  (map failure-message)

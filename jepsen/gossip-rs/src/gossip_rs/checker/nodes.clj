@@ -48,7 +48,7 @@
 
 (defn check
   "Returns the failures as :wrong. Missing evidence could hide one, so it makes the
-  result unknown, and is listed as :unseen."
+  result unknown, and is listed as :unseen or :missing-logs."
   [folder nodes]
   (let [deaths-file (io/file folder "deaths.edn")
         monitored?  (exists? deaths-file)
@@ -60,12 +60,13 @@
         unseen      (concat (when-not monitored?
                               ["node exits were not monitored"])
                             (for [error (keep :error results)]
-                              (str "a log was not checked: " error))
-                            (for [node (remove has-log? nodes)]
-                              (str "there is no log of " node)))]
-    {:valid? (h/verdict wrong (empty? unseen))
+                              (str "a log was not checked: " error)))
+        missing     (for [node (remove has-log? nodes)]
+                      (str "there is no log of " node))]
+    {:valid? (h/verdict wrong (every? empty? [unseen missing]))
      :wrong  (vec wrong)
-     :unseen (vec unseen)}))
+     :unseen (vec unseen)
+     :missing-logs (vec missing)}))
 
 (defn checker
   []

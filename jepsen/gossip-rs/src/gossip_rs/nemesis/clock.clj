@@ -21,7 +21,6 @@
    [jepsen.nemesis :as nemesis])
   (:import
    (java.math BigDecimal)
-   (java.nio.file Files Path)
    (java.time Instant)))
 
 (def ^:private hook-file (node/path "clock"))
@@ -35,9 +34,6 @@
   {:wall-ms 0, :rate-ppm 1000000})
 
 ;; The kernel's clock
-
-(def ^:private boot-id-file
-  "/proc/sys/kernel/random/boot_id")
 
 (def ^:private container-check
   (str "[ -e /.dockerenv ] || [ -e /run/.containerenv ]"
@@ -56,18 +52,12 @@
                                    (str "it shares its kernel with " machine)))
                                boot-ids)))
 
-(defn- control-boot-id
-  []
-  (let [path (Path/of boot-id-file (make-array String 0))]
-    (when (.exists (.toFile path))
-      (str/trim (Files/readString path)))))
-
 (defn- require-own-kernel!
   [clocks node]
-  (let [boot-id (node/sh "cat " boot-id-file " || true")
+  (let [boot-id (node/boot-id)
         known   (swap! clocks assoc-in [node :boot-id] boot-id)
         others  (-> (update-vals (dissoc known node) :boot-id)
-                    (assoc "the control machine" (control-boot-id)))
+                    (assoc "the control machine" (node/control-boot-id)))
         facts   {:boot-id    boot-id
                  :container? (node/succeeds? :bash :-c container-check)}]
     (when-let [problem (system-clock-problem facts others)]

@@ -30,6 +30,17 @@
     (when-let [others (seq (remove affected nodes))]
       (step/no-effect! (str effect " was not observed on " (str/join ", " others))))))
 
+(defn- halted?
+  [test node]
+  (let [{:keys [up? out?]} (db/state test node)]
+    (or out? (not up?) (c/with-node test node (db/stopped?)))))
+
+(defn- without-halted-nodes
+  "A step with effects must not end another fault by restarting or resuming its node."
+  [test step]
+  (cond-> step
+    (seq (:effects step)) (update :nodes #(vec (remove (partial halted? test) %)))))
+
 (defrecord CustomNemesis [packages]
   nemesis/Reflection
   (fs [_]
@@ -39,13 +50,18 @@
   (setup! [this _]
     this)
 
-  (invoke! [_ test {:keys [value], :as op}]
-    (let [invoke  #((:invoke (packages (:name value))) test value)
+  (invoke! [_ test op]
+    (let [value   (without-halted-nodes test (:value op))
+          op      (assoc op :value value)
+          test    (assoc test :degraded? (:degraded? op))
+          invoke  #((:invoke (packages (:name value))) test value)
           checked (reduce (fn [f effect] #(require-effect! test (:nodes value) f effect))
                           invoke
                           (:effects value))]
-      (checked)
-      op))
+      (if (empty? (:nodes value))
+        (assoc op :error [:skipped "another fault has stopped or removed its nodes"])
+        (do (checked)
+            op))))
 
   (teardown! [_ _]))
 

@@ -22,8 +22,8 @@
          (:doubts (findings {} {:process :nemesis, :unexplained? true, :error [:failed "hung"]}))))
   (is (= ["healing: n1 is unreachable"]
          (:doubts (findings {} {:f :heal, :error [:heal-failed "n1 is unreachable"]}))))
-  (is (= ["no log of n1" "1 operations ended in java.lang.Exception"]
-         (:doubts (findings {:nodes {:unseen ["no log of n1"]}}
+  (is (= ["not monitored" "1 operations ended in java.lang.Exception"]
+         (:doubts (findings {:nodes {:unseen ["not monitored"]}}
                             {:process 3, :exception {:via [{:type 'java.lang.Exception}]}}))))
   (is (= ["the nodes' logs were not checked: it did not finish: stack"]
          (:doubts (findings {:nodes {:valid? :unknown, :error "stack"}})))))

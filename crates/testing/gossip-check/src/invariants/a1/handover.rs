@@ -46,7 +46,7 @@ pub(super) fn check(
             let begun = later.iter().take_while(|attempt| attempt.from < to);
             let sent: Vec<_> = begun.filter(|attempt| attempt.to < to).collect();
             let Some(last) = sent.iter().max_by_key(|attempt| attempt.to) else { continue };
-            let bound = BOUND + stall(from, last.to);
+            let bound = BOUND + health.election_time + stall(from, last.to);
             let latency = median_latency(sent.iter().copied().filter(|attempt| is_acknowledged_write(attempt.call)));
             tally.add((sending_time(&sent, from, last.to) > bound && latency >= delay).then(|| {
                 let message = format!(

@@ -2,7 +2,7 @@
 //!
 //! Each kind has a *track*: a sequence of faults with its own random stream. Faults that would undo each other, such as two
 //! partitions, share a track. Nothing preserves a majority, so the cluster sometimes loses it for a while. Only membership changes
-//! wait for a moment at which the cluster can commit them.
+//! wait for a moment at which the cluster can commit them, and custom steps with effects for one at which all nodes run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,6 +23,7 @@ const EXTENDED_PERCENT: u64 = 15;
 pub(super) struct Options {
     pub(super) interval_ms: Option<u64>,
     pub(super) long_faults: bool,
+    pub(super) custom_effects: bool,
     /// Whether `combined` includes slow disks.
     pub(super) slow_disks: bool,
     /// Whether some faults outlast the bounds of availability.
@@ -173,9 +174,14 @@ fn stagger_long_faults(programs: &mut BTreeMap<Track, Program>, tracks: &[Track]
 fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape: Shape, end: u64) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for (&track, program) in programs {
-        let outages = if track == Track::Members { outages(&steps, shape.nodes) } else { Vec::new() };
-        // A removal needs a majority of the other nodes.
-        let feasible = |at: u64| next_moment(&outages, shape.nodes.saturating_sub(3) / 2, at);
+        let (outages, tolerated) = match track {
+            // A removal needs a majority of the other nodes.
+            Track::Members => (outages(&steps, shape.nodes), shape.nodes.saturating_sub(3) / 2),
+            // A restart would end a kill or a pause.
+            Track::Custom if options.custom_effects => (halts(&steps, shape.nodes), 0),
+            _ => (Vec::new(), 0),
+        };
+        let feasible = |at: u64| next_moment(&outages, tolerated, at);
         let mut plan = Plan::new(track.stream(seed), shape, options.interval_ms);
         let mut at = program.start;
         for (number, turn) in program.turns.iter().cycle().enumerate() {
@@ -223,6 +229,13 @@ fn outages(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
         Some((begin.at_ms..end.at_ms + ELECTION_MS, count))
     };
     schedule.steps.iter().zip(schedule.beginnings()).filter_map(outage).collect()
+}
+
+/// The [`outages`] in which nodes are down or paused.
+fn halts(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
+    let is_partition = |step: &Step| matches!(step.action, Action::StartPartition(..) | Action::StopPartition);
+    let others: Vec<Step> = steps.iter().filter(|step| !is_partition(step)).cloned().collect();
+    outages(&others, nodes)
 }
 
 /// The first moment at or after `at` at which no more than `tolerated` nodes are unavailable.

@@ -24,11 +24,19 @@ pub struct Planner {
     pub overlap: bool,
     /// Whether some faults last long enough for log compaction and failure detection.
     pub long_faults: bool,
+    /// Whether the custom steps restart or interrupt their nodes.
+    pub custom_effects: bool,
 }
 
 impl Default for Planner {
     fn default() -> Self {
-        Planner { version: Planner::UNNAMED, interval_ms: None, overlap: false, long_faults: false }
+        Planner {
+            version: Planner::UNNAMED,
+            interval_ms: None,
+            overlap: false,
+            long_faults: false,
+            custom_effects: false,
+        }
     }
 }
 
@@ -95,6 +103,7 @@ impl Planner {
         overlap::Options {
             interval_ms: self.interval_ms,
             long_faults: self.long_faults,
+            custom_effects: self.custom_effects,
             slow_disks: self.version >= 3,
             extends: self.tests_limits(),
         }
@@ -338,8 +347,13 @@ mod tests {
             for options in 0..8 * Planner::NEWEST {
                 let is_on = |bit: u32| options >> bit & 1 == 1;
                 let interval_ms = is_on(0).then_some(7_000);
-                let planner =
-                    Planner { interval_ms, long_faults: is_on(1), overlap: is_on(2), version: 1 + options / 8 };
+                let planner = Planner {
+                    interval_ms,
+                    long_faults: is_on(1),
+                    overlap: is_on(2),
+                    version: 1 + options / 8,
+                    ..Planner::default()
+                };
                 let limit = planner.cycle_ms(nemesis, SHAPE.lease_ms);
                 for seed in 0..10 {
                     let schedule = planner.build(nemesis, seed, Shape { time_limit_ms: limit, ..SHAPE });

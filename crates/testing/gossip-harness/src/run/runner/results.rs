@@ -11,7 +11,7 @@ use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Run};
-use crate::cluster::logs;
+use crate::cluster::{Settings, logs};
 use crate::faults::schedule::{Planner, node_name};
 use crate::record::history_file::HistoryFile;
 use crate::record::recorder::Recorder;
@@ -57,6 +57,8 @@ struct RunMetadata {
     #[serde(default)]
     hold_level: Option<u32>,
     #[serde(default)]
+    node_flags: Option<String>,
+    #[serde(default)]
     reproduction: Option<String>,
     #[serde(default)]
     conditions: Conditions,
@@ -98,6 +100,7 @@ fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Ti
         tls: spec.tls,
         flood: spec.flood,
         hold_level: spec.hold_level,
+        node_flags: spec.settings.as_ref().map(Settings::flags),
         reproduction: Some(run.command.clone()),
         conditions: conditions.clone(),
         schedule_digest: run.digest.clone(),
@@ -148,6 +151,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         tls: note.tls,
         flood: note.flood,
         hold_level: note.hold_level,
+        settings: note.node_flags.map(|flags| Settings::read(None, &flags)).transpose()?,
         store: folder.path().to_owned(),
     };
     let command = note.reproduction.unwrap_or_else(|| spec.command());
@@ -300,6 +304,7 @@ mod tests {
             tls: false,
             flood: None,
             hold_level: None,
+            settings: None,
             store: store.to_owned(),
         })
     }
