@@ -55,6 +55,7 @@ const NOT_A_SETTING: &str = "the server has no such setting";
 
 /// The longest timeout that a node reaches by itself. With a longer one, an election outlasts the run's own timeouts.
 const MAX_ELECTION_TIMEOUT_MS: u64 = 5_000;
+const MAX_TYPOS: usize = 2;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The settings for all nodes of one run.
@@ -99,19 +100,26 @@ impl Settings {
                 assignment.truncate(assignment.trim_end_matches('\\').len());
                 assignment.push_str(next);
             }
-            self.add_assignment(&assignment).with_context(|| format!("line {number}"))?;
+            self.add_assignment(&assignment, number).with_context(|| format!("line {number}"))?;
         }
         Ok(())
     }
 
-    fn add_assignment(&mut self, assignment: &str) -> Result<()> {
+    fn add_assignment(&mut self, assignment: &str, line: u32) -> Result<()> {
         let assignment = assignment.strip_prefix("export ").unwrap_or(assignment);
         let (name, value) = assignment.split_once('=').context("expected NAME=VALUE")?;
         let name = name.trim();
         ensure!(!name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'), "expected NAME=VALUE");
         let value = value.split_once(" #").map_or(value, |(value, _comment)| value);
         if !self.add(name, &flag_of(name), value.trim().trim_matches(['"', '\'']))? {
-            self.left_out.entry(NOT_A_SETTING).or_default().insert(name.to_owned());
+            // The server would ignore a misspelled variable, and the run would pass without testing it.
+            let is_near = |variable: &&&str| strsim::levenshtein(variable, &name.to_uppercase()) <= MAX_TYPOS;
+            if let Some(near) = APPLIED.iter().find(is_near) {
+                bail!("{name}: {NOT_A_SETTING}. Did you mean {near}?");
+            }
+            // Any other text may be part of a secret.
+            let shown = if name.starts_with("GOSSIP_") { name.to_owned() } else { format!("line {line}") };
+            self.left_out.entry(NOT_A_SETTING).or_default().insert(shown);
         }
         Ok(())
     }
@@ -214,9 +222,11 @@ mod tests {
 
     #[test]
     fn other_settings_are_named_without_their_values() {
-        let file = b"GOSSIP_TOKEN_KEYS=https://a:hunter2@b\nAPI_KEY=\"a\nhunter2=\n\"\nGOSSIP_THREADS=2";
+        let file = b"GOSSIP_TOKEN_KEYS=https://a:hunter2@b\nAPI_KEY=\"a\nhunter2=\n\"\nGOSSIP_THREADS=2\nhunter2=";
         let notes = read(file, "--insecure --threads=3 --data hunter2").unwrap().notes().join("\n");
-        for expected in ["settings: --threads 3\n", "--insecure, GOSSIP_TOKEN_KEYS", "setting: API_KEY", ": --data"] {
+        for expected in
+            ["settings: --threads 3\n", "--insecure, GOSSIP_TOKEN_KEYS", "setting: line 2, line 6", ": --data"]
+        {
             assert!(notes.contains(expected), "{notes}");
         }
         assert!(!notes.contains("hunter2"), "{notes}");
@@ -226,6 +236,7 @@ mod tests {
     fn a_malformed_setting_is_refused_with_its_place() {
         for (file, flags, expected) in [
             ("\nGOSSIP_THREADS=hunter2", "", "line 2: GOSSIP_THREADS must be a whole number"),
+            ("gossip_thread=hunter2", "", "Did you mean GOSSIP_THREADS?"),
             ("hunter2", "", "line 1: expected NAME=VALUE"),
             ("A='hunter2\nGOSSIP_THREADS=2", "", "line 1: the value does not end"),
             ("", "--thread=hunter2", "--thread: the server has no such setting"),

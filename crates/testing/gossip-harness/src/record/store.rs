@@ -91,7 +91,7 @@ impl Folder {
     /// A report could not be copied.
     pub fn keep_original_reports(&self) -> Result<()> {
         let original = self.file("original");
-        for name in ["report.txt", "report.html", "results.edn"] {
+        for name in ["report.txt", "report.html", "results.edn", "result.json", "verdict.edn"] {
             let from = self.file(name);
             let to = original.join(name);
             if from.exists() && !to.exists() {

@@ -136,7 +136,7 @@ impl Spec {
 
     /// Refuses a level that the node's build does not have, because the run would pass without holding anything.
     fn probe_held_level(&self) -> Result<(), String> {
-        let Some(level) = self.hold_level else { return Ok(()) };
+        let Some(level) = self.held_level() else { return Ok(()) };
         let build = self.build()?;
         let highest = build.split_once("max level ").and_then(|(_, highest)| highest.trim().parse::<u32>().ok());
         match highest {
@@ -285,8 +285,12 @@ impl Spec {
         Ok(())
     }
 
+    fn held_level(&self) -> Option<u32> {
+        self.hold_level.or_else(|| self.settings.as_ref()?.hold_level())
+    }
+
     fn check_held_level(&self) -> Result<(), String> {
-        let Some(level) = self.hold_level.or_else(|| self.settings.as_ref()?.hold_level()) else { return Ok(()) };
+        let Some(level) = self.held_level() else { return Ok(()) };
         // Level 3 added quotas, locks, pools and table jobs.
         let needed = if self.workload.uses_gossipctl() || self.flood.is_some() { 3 } else { 2 };
         if level < needed {
