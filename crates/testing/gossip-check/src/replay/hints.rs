@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::events::Event;
+use super::events::{Event, natural};
 use super::unanswered::{RunLog, Unanswered};
 use crate::facts::{is_grant, is_lease_end, is_run_end, records};
 use crate::history::{Name, Value, name};
@@ -26,6 +26,8 @@ pub(super) struct Hints<'a> {
     granted_again: Option<u64>,
     /// The worker that a read or a write shows under the next fence.
     holder: Option<Name<'a>>,
+    /// The shortest lease that reaches the deadline which a read shows under the next fence.
+    min_lease_ms: Option<u64>,
 }
 
 /// Sorts the likeliest call first. Calls that are no grants have the lowest rank.
@@ -38,6 +40,8 @@ pub(super) struct Rank {
     is_rejected_later: bool,
     outlasts_next_grant: bool,
     has_succeeded: bool,
+    /// By how much the lease is longer than a read requires. Another shard may need the longer leases of the same worker.
+    excess_ms: u64,
     /// The longest lease explains the most rejections.
     lease_ms: Reverse<u64>,
 }
@@ -48,7 +52,8 @@ impl<'a> Hints<'a> {
         let free_from = state.lease.as_ref().map_or(0, |lease| lease.deadline);
         let next_fence = i64::try_from(state.fence.saturating_add(1)).ok();
         let index = upcoming.first().map_or(0, |event| event.index);
-        let mut hints = Hints { shard, index, free_from, granted_again: None, holder: None };
+        let latest = upcoming.first().map_or(0, |event| event.position.latest);
+        let mut hints = Hints { shard, index, free_from, granted_again: None, holder: None, min_lease_ms: None };
         for event in upcoming.iter().take(LOOKAHEAD).filter(|event| *event.run == *run) {
             let call = event.call;
             if is_grant(call.f()) && event.took_effect() && call.shard().as_deref() == Some(shard) {
@@ -60,6 +65,8 @@ impl<'a> Hints<'a> {
                 && let Some(worker) = record.some("worker")
             {
                 hints.holder = Some(name(worker));
+                let min_lease_ms = natural(record.get("deadline")).map(|deadline| deadline.saturating_sub(latest));
+                hints.min_lease_ms = hints.min_lease_ms.or(min_lease_ms);
             }
             if event.took_effect() && call.input_int("fence") == next_fence && call.shard().as_deref() == Some(shard) {
                 hints.holder = call.input("worker").map(name);
@@ -81,6 +88,7 @@ impl<'a> Hints<'a> {
             is_rejected_later: open.last_rejection >= self.index,
             outlasts_next_grant: self.granted_again.is_some_and(|granted| granted < earliest_deadline),
             has_succeeded: open.has_succeeded,
+            excess_ms: self.min_lease_ms.and_then(|min| lease_ms.checked_sub(min)).unwrap_or(u64::MAX),
             lease_ms: Reverse(*lease_ms),
         }
     }
