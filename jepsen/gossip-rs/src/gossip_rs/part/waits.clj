@@ -132,10 +132,11 @@
 
 (defn- await-changes
   "Keeps one watch open for several changes. Returns the last one, or the first that
-  may have missed the bound of 3 s."
-  [{:keys [rng run], :as round}]
+  may have missed the bound of 3 s. Every other watch has only one change, because
+  frequent faults can interrupt all longer ones."
+  [{:keys [rng run number], :as round}]
   (with-open [watcher (start! round "watch" run)]
-    (loop [remaining (random/below rng 12)]
+    (loop [remaining (if (even? number) 0 (random/below rng 12))]
       (let [{:keys [due happened?], :as outcome} (await-change round watcher)]
         (if (and happened? (pos? remaining) (< (after -3000) due))
           (recur (dec remaining))
