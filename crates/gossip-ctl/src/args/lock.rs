@@ -56,7 +56,7 @@ pub struct Lock {
     /// Kill the command and its children this long after a stop signal [default: wait for the command]
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     pub grace: Option<Duration>,
-    /// What happens to the children that the command leaves behind [default: stop them once idle]
+    /// How to handle child processes that outlive the command [default: stop them once idle]
     #[arg(long, value_name = "ACTION")]
     pub children: Option<Children>,
     /// The same as --children wait

@@ -57,7 +57,7 @@ pub struct Work {
     /// How long a command and its children may take to exit after a signal or a stall, before they are killed
     #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "10s")]
     pub grace: Duration,
-    /// Pools only: what happens to the children that the command leaves behind [default: stop them once idle]
+    /// Pools only: how to handle child processes that outlive the command [default: stop them once idle]
     #[arg(long, value_name = "ACTION")]
     pub children: Option<Children>,
     /// Plant a bug

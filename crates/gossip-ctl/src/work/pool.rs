@@ -37,7 +37,7 @@ const MAX_RECOVERY: Duration = Duration::from_secs(10 * 60);
 /// How long a restart waits to learn whether the pool is paused.
 const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What `run failed` says about an item.
+/// An item's status, as listed by `run failed`.
 #[derive(Clone)]
 enum Health {
     Good,

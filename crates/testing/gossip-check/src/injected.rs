@@ -82,8 +82,8 @@ fn effective_faults(ops: &[Op]) -> Vec<Fault<'_>> {
     faults
 }
 
-/// The number of faults whose effect was observed. A custom step must declare one, and some faults report theirs only when
-/// they stop.
+/// The number of faults whose effect was observed. A custom step must declare one, and some faults report theirs only
+/// when they stop.
 pub(crate) fn observed_faults(ops: &[Op]) -> u64 {
     let is_observed = |fault: &&Fault<'_>| match confirming_stop(&fault.op.f) {
         Some(stop) => fault.end.is_some_and(|end| end.f == stop),

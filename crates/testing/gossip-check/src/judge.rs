@@ -42,7 +42,7 @@ pub struct Check {
     pub count: u64,
     /// Whether an unknown result makes the run's verdict unknown.
     pub required: bool,
-    /// What an unknown result means.
+    /// The kind of finding, if the result is unknown.
     pub doubt: Doubt,
     pub violations: Vec<Violation>,
     /// A remark for the report, such as a part that was not checked.
@@ -81,7 +81,8 @@ pub struct Options {
     pub forbid_false_deaths: bool,
     /// The cluster's nodes. `None` skips invariants A1 to A5.
     pub availability_of: Option<Vec<String>>,
-    /// How much the bounds of invariants A1 to A5 grow, because the nodes have a longer election timeout than the default.
+    /// How much the bounds of invariants A1 to A5 grow, because the nodes have a longer election timeout than the
+    /// default.
     pub election_time_ns: i64,
     /// Whether the nodes promise invariant A5. If it is also required, a large write must cross narrow links.
     pub stable_leader: bool,

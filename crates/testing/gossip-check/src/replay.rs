@@ -4,9 +4,9 @@
 //! reproduces every response and rejection in one pass, the order is a linearization. A passing verdict is therefore sound even
 //! if the service misreports its positions.
 //!
-//! If a response differs from the model's, unanswered calls may be the reason. The history then fails if `refutation` shows that
-//! they cannot be, passes if `witness` finds those that took effect, and is undecided otherwise. A run's first wrong response
-//! determines the violated invariant, and the run's later calls are skipped.
+//! If a response differs from the model's, unanswered calls may be the reason. The history then fails if `refutation`
+//! shows that they cannot be, passes if `witness` finds those that took effect, and is undecided otherwise. A run's
+//! first wrong response determines the violated invariant, and the run's later calls are skipped.
 
 mod events;
 mod hints;
@@ -89,7 +89,8 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     Ok(Some(found))
 }
 
-/// Counts the events that could have violated each invariant, up to the position at which the check of their run stopped.
+/// Counts the events that could have violated each invariant, up to the position at which the check of their run
+/// stopped.
 fn count_evidence(events: &[Event<'_>], stopped: &HashMap<Id, usize>) -> BTreeMap<&'static str, u64> {
     let mut evidence = Evidence::default();
     for (at, event) in events.iter().enumerate() {

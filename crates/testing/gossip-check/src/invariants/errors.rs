@@ -1,5 +1,5 @@
-//! Finds errors that nothing explains. The model checks only the responses that went through the log, so a service could
-//! otherwise pass by failing its calls. All times are in nanoseconds.
+//! Finds errors that nothing explains. The model checks only the responses that went through the log, so a service
+//! could otherwise pass by failing its calls. All times are in nanoseconds.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

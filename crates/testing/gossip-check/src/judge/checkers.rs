@@ -10,7 +10,7 @@ pub struct Checker {
     /// The checker's name, for example `Knossos`.
     pub name: String,
     pub validity: Validity,
-    /// What an unknown result means.
+    /// The kind of finding, if the result is unknown.
     pub doubt: Doubt,
     /// A summary of the checks, or the reason for an unknown result.
     pub detail: String,

@@ -1,4 +1,5 @@
-//! Checks recordings that may be damaged. A corrupt line, a malformed call or a bug in a check must not hide a violation.
+//! Checks recordings that may be damaged. A corrupt line, a malformed call or a bug in a check must not hide a
+//! violation.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -97,9 +98,9 @@ fn before<'o>(failure: &Failure, ops: &'o [Op]) -> &'o [Op] {
     &ops[..malformed.unwrap_or(ops.len() / 2)]
 }
 
-/// Drops each incomplete request, and treats each incomplete response as lost. If such a request succeeded, its effect is
-/// unknown, so all later responses about its run count as lost too. `None` for a history without log positions, in which
-/// requests may be incomplete.
+/// Drops each incomplete request, and treats each incomplete response as lost. If such a request succeeded, its effect
+/// is unknown, so all later responses about its run count as lost too. `None` for a history without log positions, in
+/// which requests may be incomplete.
 fn without_malformed_calls(ops: &[Op]) -> Option<Vec<Op>> {
     fn run_of<'a>(call: &Call<'a>) -> Option<Name<'a>> {
         call.input("run").map(name)

@@ -1,4 +1,5 @@
-//! Accounts for the CPU time that other programs took from the test. That can explain a missed deadline, but never a safety violation.
+//! Accounts for the CPU time that other programs took from the test. That can explain a missed deadline, but never a
+//! safety violation.
 
 use std::ops::RangeInclusive;
 

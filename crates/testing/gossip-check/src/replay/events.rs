@@ -27,7 +27,7 @@ pub(super) struct Event<'a> {
     pub(super) unheard: Option<&'a Value>,
 }
 
-/// What the surrounding events show about a place in the log.
+/// Bounds for a log position, derived from the surrounding events.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Position {
     /// The bounds of the lease clock.

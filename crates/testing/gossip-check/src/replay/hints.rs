@@ -1,7 +1,7 @@
-//! What later responses suggest about a grant or a checkpoint whose response was lost.
+//! Search heuristics for unanswered grants and checkpoints, derived from later responses.
 //!
-//! An outage can leave a hundred requests for a grant, and any of them explains that a shard is leased. The hints only decide
-//! which is tried first, so a wrong hint cannot make a history valid.
+//! An outage can leave a hundred requests for a grant, and any of them explains that a shard is leased. The hints only
+//! decide which is tried first, so a wrong hint cannot make a history valid.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -40,7 +40,8 @@ pub(super) struct Rank {
     is_rejected_later: bool,
     outlasts_next_grant: bool,
     has_succeeded: bool,
-    /// By how much the lease is longer than a read requires. Another shard may need the longer leases of the same worker.
+    /// By how much the lease is longer than a read requires. Another shard may need the longer leases of the same
+    /// worker.
     excess_ms: u64,
     /// The longest lease explains the most rejections.
     lease_ms: Reverse<u64>,
@@ -94,8 +95,8 @@ impl<'a> Hints<'a> {
     }
 }
 
-/// The unanswered checkpoints whose cursors some response shows, by run, shard and fence. By the time of that response, their
-/// leases may have ended.
+/// The unanswered checkpoints whose cursors some response shows, by run, shard and fence. By the time of that response,
+/// their leases may have ended.
 #[derive(Default)]
 pub(super) struct SeenCheckpoints<'a>(HashMap<&'a Id, BTreeMap<(&'a Id, u64), Vec<&'a Unanswered>>>);
 

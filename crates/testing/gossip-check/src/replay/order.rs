@@ -34,8 +34,8 @@ pub(super) fn rollbacks(events: &[Event<'_>]) -> Vec<Rollback> {
     rollbacks
 }
 
-/// Checks that no call ended before one with a lower index began, and that no two mutations share a log entry. Also checks
-/// that the lease clock never decreases, and runs no faster than real time plus the drift margin.
+/// Checks that no call ended before one with a lower index began, and that no two mutations share a log entry. Also
+/// checks that the lease clock never decreases, and runs no faster than real time plus the drift margin.
 pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
     let mut found = Vec::new();
     let is_stale = |event: &Event<'_>| event.is_read() && event.call.output("stale").is_some_and(Value::is_truthy);

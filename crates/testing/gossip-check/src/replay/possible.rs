@@ -123,7 +123,8 @@ impl<'a> Possible<'a> {
         }
     }
 
-    /// The state that stands for the shard in the model. It gives lower bounds for the run's progress and for its fences.
+    /// The state that stands for the shard in the model. It gives lower bounds for the run's progress and for its
+    /// fences.
     pub(super) fn representative(&self) -> Option<&Shard> {
         self.states.iter().map(|state| &state.shard).min_by_key(|shard| (shard.status.is_over(), shard.fence))
     }

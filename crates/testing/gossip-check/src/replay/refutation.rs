@@ -1,7 +1,8 @@
 //! Finds the responses that no choice of unanswered calls can explain. Only those are violations.
 //!
-//! An unanswered call adds [possible states](super::possible) to the shards that it could have touched. The model checks a
-//! response against each of them, and the states that do not fit are dropped. Without unanswered calls, each shard has one.
+//! An unanswered call adds [possible states](super::possible) to the shards that it could have touched. The model
+//! checks a response against each of them, and the states that do not fit are dropped. Without unanswered calls, each
+//! shard has one.
 
 mod doubts;
 mod step;
@@ -100,7 +101,8 @@ impl<'a> LastChanges<'a> {
         let earlier = run_end.or(of_shard).or(of_run);
         let what = format!("entry {}, {} in {}: {}", event.index, event.call.f(), event.run, why.what);
         let mut broken = Broken::new(why.id, what, [event.call]);
-        // The offending op must stay the last. If the earlier call's response arrived after it, its invocation stands for it.
+        // The offending op must stay the last. If the earlier call's response arrived after it, its invocation stands
+        // for it.
         let ops = earlier.into_iter().flat_map(|call| call.completion.into_iter().chain([call.invoke]));
         let before = ops.map(|op| op.index).find(|index| *index < broken.ops[0]);
         broken.ops.splice(..0, before);

@@ -1,7 +1,7 @@
 //! The mutations with an unknown outcome, and the earliest log position at which each can have taken effect.
 //!
-//! Recorders retry, and the response to a retry settles most of them: the op log reveals an earlier effect, and prevents a
-//! later one.
+//! Recorders retry, and the response to a retry settles most of them: the op log reveals an earlier effect, and
+//! prevents a later one.
 
 use std::collections::{HashMap, HashSet};
 
@@ -28,8 +28,8 @@ pub(super) struct Unanswered {
 }
 
 impl Unanswered {
-    /// The request as an entry before this event. A write needs a live lease, so it gets the earliest time. A grant needs a
-    /// free shard, so it gets the latest.
+    /// The request as an entry before this event. A write needs a live lease, so it gets the earliest time. A grant
+    /// needs a free shard, so it gets the latest.
     pub(super) fn just_before(&self, event: &Event<'_>) -> Logged<'_> {
         let latest = event.position.latest;
         let grants = matches!(self.request.mutation, Mutation::Acquire { .. } | Mutation::Claim { .. });
@@ -64,8 +64,8 @@ pub(super) struct RunLog<'a> {
 }
 
 impl<'a> RunLog<'a> {
-    /// The entry up to which a shard's op log certainly keeps a response from entry `from` or later. Half of its capacity
-    /// is reserved for attempts that took effect although another attempt got a response.
+    /// The entry up to which a shard's op log certainly keeps a response from entry `from` or later. Half of its
+    /// capacity is reserved for attempts that took effect although another attempt got a response.
     pub(super) fn remembers_until(&self, shard: &str, from: u64) -> u64 {
         let capacity = ANSWERS.min(ANSWER_BYTES / self.largest.max(1));
         let lost = self.lost_claims + self.lost_requests.get(shard).copied().unwrap_or(0);

@@ -1,8 +1,8 @@
 //! Looks for one execution that gives every response. Only such an execution lets a history pass.
 //!
-//! Unanswered calls are applied just before the first response that the model cannot explain otherwise. Several calls may
-//! explain one response, for example all attempts to acquire a shard. If a later response contradicts the choice, the model
-//! returns to it and chooses again.
+//! Unanswered calls are applied just before the first response that the model cannot explain otherwise. Several calls
+//! may explain one response, for example all attempts to acquire a shard. If a later response contradicts the choice,
+//! the model returns to it and chooses again.
 //!
 //! The search is incomplete, so its failure is no evidence of a violation. Only [`super::refutation`] finds those.
 
@@ -34,7 +34,7 @@ struct Guess {
     shard: Option<Id>,
 }
 
-/// What a search must explain.
+/// The target of a search.
 #[derive(Clone, Copy)]
 enum Goal<'s> {
     /// The whole response. The event is then applied too.
@@ -149,8 +149,8 @@ impl<'a> Witness<'a> {
         &self.events[self.at]
     }
 
-    /// Returns to the guess that most likely caused the mismatch: the last one with its op id, or else on its shard, or else
-    /// in its run.
+    /// Returns to the guess that most likely caused the mismatch: the last one with its op id, or else on its shard, or
+    /// else in its run.
     fn withdraw_guess(&mut self) -> bool {
         let event = self.event();
         let shard = self.suspect_shard();
@@ -167,7 +167,8 @@ impl<'a> Witness<'a> {
         true
     }
 
-    /// Applies unanswered calls that explain the event, and the event itself. If it finds none, the model stays unchanged.
+    /// Applies unanswered calls that explain the event, and the event itself. If it finds none, the model stays
+    /// unchanged.
     fn explain(&mut self, logs: &HashMap<Id, RunLog<'_>>) -> bool {
         let event = self.event();
         let Some(log) = logs.get(&event.run) else { return false };
@@ -179,7 +180,8 @@ impl<'a> Witness<'a> {
         is_explained || self.search(&candidates, Goal::Event)
     }
 
-    /// Explains each shard of a response about a whole run separately, so that [`DEPTH`] limits only the calls on one shard.
+    /// Explains each shard of a response about a whole run separately, so that [`DEPTH`] limits only the calls on one
+    /// shard.
     fn explain_by_shard(&mut self, candidates: &[&Unanswered]) -> bool {
         let event = self.event();
         let guesses = self.guesses.len();

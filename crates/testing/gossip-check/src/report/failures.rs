@@ -46,8 +46,8 @@ impl Failure<'_> {
     }
 }
 
-/// Causes come first: lost writes, and then node failures, which explain missed deadlines. Violations follow by time, and then
-/// the other checkers.
+/// Causes come first: lost writes, and then node failures, which explain missed deadlines. Violations follow by time,
+/// and then the other checkers.
 pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
     let single = |title: String, message, earliest| Failure { title, count: 1, message, earliest };
     let of_nodes = verdict.diagnostics.system.iter().map(|line| single("Node failures".to_owned(), &line[..], None));

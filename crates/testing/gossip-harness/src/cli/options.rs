@@ -109,7 +109,8 @@ pub struct CommonArgs {
     /// Start the nodes with the settings in this node.env, instead of the test tuning
     #[arg(long, value_name = "FILE")]
     node_env: Option<PathBuf>,
-    /// Start the nodes with these flags, as in '--election-timeout-ms 1000', instead of the test tuning. They override --node-env
+    /// Start the nodes with these flags, as in '--election-timeout-ms 1000', instead of the test tuning. They override
+    /// --node-env
     #[arg(long, value_name = "FLAGS", allow_hyphen_values = true)]
     node_flags: Vec<String>,
     /// The content of both. It is read only once, because the file may be a pipe.

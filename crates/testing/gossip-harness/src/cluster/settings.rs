@@ -174,7 +174,7 @@ impl Settings {
         flags.collect::<Vec<_>>().join(" ")
     }
 
-    /// What the operator must know: the settings that apply, and those that do not.
+    /// Report lines that list the applied and the omitted settings.
     pub fn notes(&self) -> Vec<String> {
         let applied = if self.applied.is_empty() { "the server's defaults".to_owned() } else { self.flags() };
         let left_out = self.left_out.iter().map(|(reason, names)| {

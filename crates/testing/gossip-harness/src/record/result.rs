@@ -125,7 +125,7 @@ pub struct RunResult {
     pub coverage: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.
     pub reasons: Vec<String>,
-    /// What the run saw, and could neither explain nor show to be a violation.
+    /// Findings that have no known cause and are not proven violations.
     #[serde(default)]
     pub unexplained: Vec<String>,
     /// The verdict is unknown only because of too little evidence. Only such a run may be repeated.

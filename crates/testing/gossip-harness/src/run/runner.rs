@@ -368,8 +368,8 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> V
     bad
 }
 
-/// Failures of nodes are violations, unless the harness measured that a resource had run out. They are then unexplained,
-/// because the nodes may have used it up.
+/// Failures of nodes are violations, unless the harness measured that a resource had run out. They are then
+/// unexplained, because the nodes may have used it up.
 fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<String>, lack: Option<String>) {
     match lack {
         Some(lack) => {

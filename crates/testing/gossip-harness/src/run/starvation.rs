@@ -1,7 +1,8 @@
-//! Measures whether other programs starve the machine of CPU, in which case a missed deadline is not the service's fault.
+//! Measures whether other programs starve the machine of CPU, in which case a missed deadline is not the service's
+//! fault.
 //!
-//! A thread regularly computes for a few milliseconds, and compares the CPU time that it got with the time that passed. The
-//! part of a delay that the [nodes' own load](NodeLoad) caused does not count.
+//! A thread regularly computes for a few milliseconds, and compares the CPU time that it got with the time that passed.
+//! The part of a delay that the [nodes' own load](NodeLoad) caused does not count.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -82,7 +83,8 @@ pub fn delays_in_history(delays: &[[u64; 2]], load: &NodeLoad, zero_ms: u64) -> 
     delays.iter().filter(|delay| load.share(**delay) < 0.5).map(|delay| interval(*delay, zero_ms)).collect()
 }
 
-/// The part of a stall that other programs caused. A sample's time grows with the number of threads that compete with it.
+/// The part of a stall that other programs caused. A sample's time grows with the number of threads that compete with
+/// it.
 fn without_nodes([from, to]: [u64; 2], load: &NodeLoad) -> [u64; 2] {
     let took = Duration::from_millis(to.saturating_sub(from)) + BURST;
     let of_nodes = took.mul_f64(load.share([from, to]));

@@ -28,7 +28,8 @@ pub const RULES: u32 = 6;
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
 
-/// A change of leader takes up to two timeouts until the first round of votes. If that round fails, the timeout doubles.
+/// A change of leader takes up to two timeouts until the first round of votes. If that round fails, the timeout
+/// doubles.
 const TIMEOUTS_PER_ELECTION: i64 = 6;
 
 /// The start of the harness problem that reports a full disk or another exhausted resource.

@@ -1,7 +1,8 @@
 //! Generates a long run under partitions, with the proportions of Jepsen's `full-lifecycle`.
 //!
-//! A partition loses the responses to all calls in flight, and half of those calls take effect. Workers retry under the same op
-//! id. A few lost attempts arrive only after their retry was answered, and no response ever reports their effect.
+//! A partition loses the responses to all calls in flight, and half of those calls take effect. Workers retry under the
+//! same op id. A few lost attempts arrive only after their retry was answered, and no response ever reports their
+//! effect.
 
 use super::{ModelService, Rng, invocation, key, shard_name};
 use crate::faults::Fault;

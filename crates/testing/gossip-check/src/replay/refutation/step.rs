@@ -132,8 +132,8 @@ impl<'a> Step<'_, 'a> {
         outcome
     }
 
-    /// Keeps the states of a shard for which `check` succeeds, as it changes them. `seen` has the fence and the holder that
-    /// the response shows.
+    /// Keeps the states of a shard for which `check` succeeds, as it changes them. `seen` has the fence and the holder
+    /// that the response shows.
     fn narrow(&mut self, name: &Id, seen: &Value, check: impl Fn(&mut Service) -> Checked) -> Outcome {
         let event = self.event;
         let run = &event.run;
@@ -230,7 +230,8 @@ impl<'a> Step<'_, 'a> {
         self.run().into_iter().flat_map(Run::unfinished).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Keeps the states of all shards that fit a response about the run. A shard without one is left for the model to reject.
+    /// Keeps the states of all shards that fit a response about the run. A shard without one is left for the model to
+    /// reject.
     fn keep_states(&mut self, fits: impl Fn(&Shard) -> bool) -> Outcome {
         for name in self.unfinished() {
             let mut states = self.possible(&name)?.states.clone();
@@ -328,7 +329,8 @@ impl<'a> Step<'_, 'a> {
         })
     }
 
-    /// Evicts the earlier response with the event's op id, if unanswered calls may have done so. Returns whether it did.
+    /// Evicts the earlier response with the event's op id, if unanswered calls may have done so. Returns whether it
+    /// did.
     fn evict_response(&mut self) -> Outcome<bool> {
         let event = self.event;
         let Some((op_id, log)) = event.op_id().zip(self.doubts.log) else { return Ok(false) };
@@ -340,8 +342,8 @@ impl<'a> Step<'_, 'a> {
         Ok(may_be_evicted)
     }
 
-    /// Nothing but an unanswered change of the run can still explain the event. If the run accepts exactly one, that one must
-    /// have taken effect. Returns whether there was one.
+    /// Nothing but an unanswered change of the run can still explain the event. If the run accepts exactly one, that
+    /// one must have taken effect. Returns whether there was one.
     fn apply_lost_run_change(&mut self) -> Outcome<bool> {
         let is_deletion = |open: &&Unanswered| open.request.mutation == Mutation::DeleteRun;
         if self.doubts.may_be_recreated() && self.doubts.run_changes.iter().any(is_deletion) {

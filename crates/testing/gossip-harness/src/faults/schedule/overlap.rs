@@ -1,8 +1,9 @@
 //! Schedules each kind of fault independently, so that faults of different kinds overlap.
 //!
-//! Each kind has a *track*: a sequence of faults with its own random stream. Faults that would undo each other, such as two
-//! partitions, share a track. Nothing preserves a majority, so the cluster sometimes loses it for a while. Only membership changes
-//! wait for a moment at which the cluster can commit them, and custom steps with effects for one at which all nodes run.
+//! Each kind has a *track*: a sequence of faults with its own random stream. Faults that would undo each other, such as
+//! two partitions, share a track. Nothing preserves a majority, so the cluster sometimes loses it for a while. Only
+//! membership changes wait for a moment at which the cluster can commit them, and custom steps with effects for one at
+//! which all nodes run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
