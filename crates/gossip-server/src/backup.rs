@@ -92,6 +92,7 @@ impl Backup {
         if path == Path::new("-") {
             return Backup::read_from(io::stdin().lock()).map_err(|problem| format!("stdin: {problem}"));
         }
+        #[expect(clippy::disallowed_methods, reason = "only `restore` reads backups")]
         let file = File::open(path).map_err(|error| error.to_string());
         file.and_then(Backup::read_from).map_err(|problem| format!("{}: {problem}", path.display()))
     }

@@ -4,7 +4,6 @@ mod budget;
 mod commit_updates;
 mod disk;
 mod event_loop;
-mod garbage;
 mod handle;
 mod lane;
 mod leader_log;
@@ -14,7 +13,6 @@ mod turns;
 mod watchers;
 
 pub use event_loop::{Driver, DriverConfig, Stopped};
-pub use garbage::discard;
 pub(crate) use handle::RETRY_AFTER;
 pub use handle::{Failure, Handle, PeerRejection, ReadAnswer, StatusPage};
 pub(crate) use lane::Lane;

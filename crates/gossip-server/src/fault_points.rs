@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::system::os;
+
 /// An exchange continues after this time even if the test has gone.
 const LONGEST_HOLD: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -55,12 +57,13 @@ pub(crate) async fn reach(point: Point) {
 
 async fn hold_if_armed(folder: &Path, point: Point) {
     let reached = folder.join("reached");
-    if std::fs::rename(folder.join(point.name()), &reached).is_err() {
+    let files = os::folder(folder).backend;
+    if files.rename(&folder.join(point.name()), &reached).is_err() {
         return;
     }
     tracing::info!(point = point.name(), "holding an exchange at a fault point");
     let deadline = Instant::now() + LONGEST_HOLD;
-    while reached.exists() && Instant::now() < deadline {
+    while files.exists(&reached) && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,5 +1,4 @@
-//! Addresses, the listening port and incoming connections, for both clients and peers.
+//! Addresses and incoming connections, for both clients and peers.
 
 pub(crate) mod accept;
 pub mod address;
-pub(crate) mod port;

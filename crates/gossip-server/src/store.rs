@@ -1,5 +1,6 @@
-//! The server's use of [`gossip_storage`]: the thread that writes the log, and the size of the data folder.
+//! The server's use of [`gossip_storage`]: the threads that write, and the size of the data folder.
 
+pub(crate) mod encoder;
 mod size;
 pub mod thread;
 

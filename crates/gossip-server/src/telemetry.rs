@@ -71,6 +71,7 @@ pub fn start_metrics(settings: &Settings) -> Result<Option<PrometheusHandle>, In
 }
 
 /// Installs the recorder with the exporter's own listener.
+#[expect(clippy::disallowed_methods, reason = "simulated nodes have no HTTP listener")]
 fn export(listen: SocketAddr) -> Result<PrometheusHandle, Box<dyn Error>> {
     // The exporter detects a port in use only after startup.
     std::net::TcpListener::bind(listen)?;

@@ -40,26 +40,6 @@ impl Snapshots {
         self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a thread that encodes each state that it receives, writes its data, and calls `done`. The thread ends when the
-    /// sender is dropped. It waits while the disk is full, because the node can serve without a new snapshot.
-    ///
-    /// # Errors
-    /// The thread cannot be started.
-    pub fn start(
-        self,
-        done: impl Fn(Result<SnapshotRecord, StoreError>) + Send + 'static,
-    ) -> std::io::Result<std::sync::mpsc::Sender<Frozen>> {
-        /// The encoder thread's nice value, so that threads that serve requests take priority.
-        const NICE: i32 = 10;
-        let (sender, states) = std::sync::mpsc::channel::<Frozen>();
-        std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-            // On Linux this affects only the calling thread. A failure only affects latency.
-            let _ = rustix::process::nice(NICE);
-            states.iter().for_each(|state| done(self.write(state, WhenFull::Wait)));
-        })?;
-        Ok(sender)
-    }
-
     fn writer(&self, index: u64, when_full: WhenFull) -> Result<PartWriter, StoreError> {
         let current = self.indexes().current;
         PartWriter::new(&self.db, index, current, when_full)
@@ -71,6 +51,14 @@ impl Snapshots {
     /// The database failed, or the disk is full.
     pub fn encode(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
         self.write(state, WhenFull::Fail)
+    }
+
+    /// Like [`Snapshots::encode`], but blocks while the disk is full, because a node can serve without a new snapshot.
+    ///
+    /// # Errors
+    /// The database failed.
+    pub fn encode_or_wait(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
+        self.write(state, WhenFull::Wait)
     }
 
     fn write(&self, state: Frozen, when_full: WhenFull) -> Result<SnapshotRecord, StoreError> {

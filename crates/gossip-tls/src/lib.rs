@@ -8,6 +8,8 @@ mod credentials;
 mod dial;
 pub mod pem;
 mod stream;
+#[cfg_attr(feature = "unstable-simulation", path = "simulated_tcp.rs")]
+pub mod tcp;
 pub mod text;
 mod verify;
 
@@ -15,7 +17,8 @@ pub use config::{Files, Problem, TlsConfig};
 pub use credentials::{Credentials, Reload};
 pub use dial::{CONNECT_TIMEOUT, Dialer};
 pub use rustls::pki_types::CertificateDer;
-pub use stream::{MaybeTlsStream, move_to_current_runtime};
+pub use stream::MaybeTlsStream;
+pub use tcp::move_to_current_runtime;
 
 /// The DNS name in every node's certificate.
 pub const NODE: &str = "node.gossip";

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::certificates::time_left;
 use super::policy::Policy;
 use crate::log_throttle::LogThrottle;
+use crate::system::os::thread;
 
 /// How often the files are reloaded. Open requests and connections are rechecked every second, so a change takes effect
 /// well within 10 s. It is also the shortest time between two requests to a token issuer.
@@ -57,7 +58,7 @@ fn watch_source(
 ) -> std::io::Result<()> {
     let log_ignored = move || ignored().iter().for_each(|entry| tracing::warn!("{entry}"));
     log_ignored();
-    let run = move || {
+    let run = async move {
         let mut throttle = LogThrottle::every(LOG_INTERVAL);
         while let Some((changed, error)) = reload() {
             metrics::gauge!("gossip_reload_failed", "source" => source).set(f64::from(u8::from(error.is_some())));
@@ -75,10 +76,10 @@ fn watch_source(
                 }
                 None => throttle.forget(source),
             }
-            std::thread::sleep(RELOAD_INTERVAL);
+            thread::sleep(RELOAD_INTERVAL).await;
         }
     };
-    std::thread::Builder::new().name("reload".into()).spawn(run).map(drop)
+    thread::spawn("reload", run).map(drop)
 }
 
 /// Reports the remaining validity of this node's certificates, and sets `expired` while peers and clients would reject

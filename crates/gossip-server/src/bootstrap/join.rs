@@ -21,6 +21,7 @@ use crate::config::Settings;
 use crate::log_throttle::LogThrottle;
 use crate::store::{Identity, IdentityFile, clear, look};
 use crate::system::exit::Exit;
+use crate::system::os;
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
 const LOG_TARGET: &str = "gossip_worker::join";
@@ -52,7 +53,7 @@ pub struct Bootstrap {
 /// # Errors
 /// The folder is unusable or belongs to another node, or the cluster rejects this node.
 pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
-    let found = look(&settings.data)?;
+    let found = look(os::folder(&settings.data))?;
     let Some(members) = &settings.cluster.founders else { return join(settings, found).await };
     let joins = !settings.cluster.seeds.is_empty();
     if joins && found.as_ref().is_some_and(|identity| identity.founding.is_empty()) {
@@ -79,7 +80,7 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
                         "this founder has no data: it joins once it is replaced (gossipctl replace {id})"
                     );
                     if !is_new {
-                        clear(&settings.data)?;
+                        clear(os::folder(&settings.data))?;
                     }
                     return join(settings, None).await;
                 }

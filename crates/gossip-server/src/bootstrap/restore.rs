@@ -75,6 +75,7 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
 }
 
 /// Says what to do if root writes into another user's folder. That user's node could not open the new files.
+#[expect(clippy::disallowed_methods, reason = "a simulated folder has no owner")]
 pub(crate) fn ownership_warning(data: &Path) -> Option<String> {
     const ROOT: u32 = 0;
     let is_root = std::fs::metadata("/proc/self").ok()?.uid() == ROOT;

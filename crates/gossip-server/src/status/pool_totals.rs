@@ -6,6 +6,7 @@ use gossip_core::coordination::{Stamp, State};
 use super::phase::Phase;
 use super::report::RunReport;
 use crate::driver::Handle;
+use crate::system::os::thread;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolTotals {
@@ -18,7 +19,7 @@ impl PoolTotals {
     /// `now` is the lease clock. Returns `None` if the node is stopping.
     pub(crate) async fn read(core: &Handle, now: Stamp) -> Option<PoolTotals> {
         let pools = core.inspect(copy_pools).await?;
-        tokio::task::spawn_blocking(move || PoolTotals::of(&pools, now)).await.ok()
+        thread::spawn_blocking(async move { PoolTotals::of(&pools, now) }).await.ok()
     }
 
     pub(super) fn of(pools: &[FrozenRun], now: Stamp) -> PoolTotals {

@@ -14,6 +14,6 @@ static QUEUE: LazyLock<Sender<Garbage>> = LazyLock::new(|| {
 });
 
 /// Frees `garbage` soon, on another thread.
-pub fn discard(garbage: Garbage) {
+pub(crate) fn discard(garbage: Garbage) {
     let _ = QUEUE.send(garbage);
 }
