@@ -35,7 +35,8 @@ use oplog::RecentChanges;
 use run::Entry;
 
 /// The model looks up several short names for each entry, and the default hash function is slow for those.
-type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
+// The order of iteration is fixed, because seeded loads choose from the model.
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
 
 /// All tenants.
 #[derive(Clone, Debug, Default)]

@@ -1,18 +1,32 @@
-//! The workers' calls and observations, made through the client's public API.
+//! The clients' calls and observations.
 
 use gossip_check::service::{Answer, Request};
 use gossip_client::{Error, LeaseRef, LogPlace, Lost};
+use gossip_proto::errors::ErrorDetail;
 
-use crate::environment::Millis;
+use crate::world::time::Millis;
 
 /// The time limit of a call, including its retries.
 pub(crate) const DEADLINE: Millis = 5_000;
+
+/// The tenant whose calls are in the history.
+pub(crate) const RECORDED_TENANT: &str = "default";
+/// The tenant that exhausts the memory for requests.
+pub(crate) const FLOODING_TENANT: &str = "flood";
+
+/// The name under which a worker holds leases that the client library manages.
+pub(crate) fn guard_name(worker: usize) -> String {
+    format!("w{worker}-guard")
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Record {
     pub(crate) calls: Vec<Call>,
     pub(crate) holds: Vec<Hold>,
     pub(crate) watches: Vec<Watch>,
+    pub(crate) lock_calls: Vec<LockCall>,
+    pub(crate) stub_writes: Vec<StubWrite>,
+    pub(crate) stub_watches: Vec<StubWatch>,
 }
 
 /// A mutation, with all the attempts that the client makes for it.
@@ -56,6 +70,8 @@ pub(crate) enum HoldEnd {
     /// The worker released the lease, or dropped the guard.
     GivenUp,
     Completed,
+    /// The worker left the lease to expire. It had asked for a first lease of this length.
+    LeftToExpire(Millis),
 }
 
 #[derive(Debug)]
@@ -67,4 +83,34 @@ pub(crate) struct Watch {
     /// The time and the log index of each change.
     pub(crate) seen: Vec<(Millis, u64)>,
     pub(crate) error: Option<Error>,
+}
+
+/// The time in which a worker waited for a lock.
+#[derive(Debug)]
+pub(crate) struct LockCall {
+    pub(crate) worker: usize,
+    pub(crate) lock: String,
+    /// No other call uses this name.
+    pub(crate) holder: String,
+    pub(crate) from: Millis,
+    pub(crate) to: Millis,
+    pub(crate) error: Option<Error>,
+}
+
+/// A write of a plain gRPC stub, which one node must serve or forward. The state machine rejects it.
+#[derive(Debug)]
+pub(crate) struct StubWrite {
+    pub(crate) node: usize,
+    pub(crate) op_id: u128,
+    pub(crate) from: Millis,
+    pub(crate) end: Option<(Millis, Result<(), ErrorDetail>)>,
+}
+
+/// A watch of a plain gRPC stub at one node.
+#[derive(Debug)]
+pub(crate) struct StubWatch {
+    pub(crate) node: usize,
+    pub(crate) run: String,
+    pub(crate) from: Millis,
+    pub(crate) to: Option<Millis>,
 }

@@ -1,6 +1,6 @@
 //! The workload catalogue.
 
-mod answers;
+pub mod answers;
 mod asymmetric_partition;
 mod caller;
 mod calls;

@@ -237,7 +237,7 @@ impl Criteria<'_> {
 ///
 /// The first bound is O(log n). During a fault a node may be able to reach only one peer, which it picks once in n - 1 rounds on
 /// average. The second bound limits the chance of a false alarm to about one in a million.
-fn gossip_rounds(nodes: usize) -> (i64, i64) {
+pub fn gossip_rounds(nodes: usize) -> (i64, i64) {
     let log2 = i64::from(nodes.next_power_of_two().ilog2());
     let peers = i64::try_from(nodes - 1).unwrap_or(i64::MAX);
     (2 * log2 + 4, peers.saturating_mul(6))

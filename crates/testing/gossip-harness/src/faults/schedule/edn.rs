@@ -139,6 +139,13 @@ impl SlowNodes {
 }
 
 impl PartitionShape {
+    /// The EDN form used in a history, which lists the cut links of a cluster of this size.
+    pub fn recorded_edn(&self, how: LinkFault, nodes: usize) -> String {
+        let shape = if matches!(self, PartitionShape::Halves(_)) { ":halves".into() } else { self.edn() };
+        let links = list(self.links(nodes).into_iter().map(|(from, to)| names(&[from, to])));
+        format!("{{:shape {shape} :how {} :cut {links}}}", how.edn())
+    }
+
     /// The EDN form used in the schedule.
     pub fn edn(&self) -> String {
         match self {

@@ -1,14 +1,14 @@
-//! Converts the client's responses to the checker's types. `gossip-client-sim` includes this file too.
+//! Converts the client's responses to the checker's types.
 
 use gossip_check::service::{self, Answer, NewShard, RunView, Status};
 use gossip_client::clock::Moment;
 use gossip_client::{Child, Cursor, Grant, Range, Renewal, RunInfo};
 
-pub(super) fn range(range: &Range) -> service::Range {
+pub fn range(range: &Range) -> service::Range {
     service::Range { start: range.start[..].into(), end: range.end[..].into() }
 }
 
-pub(super) fn cursor(cursor: &Cursor) -> service::Cursor {
+pub fn cursor(cursor: &Cursor) -> service::Cursor {
     service::Cursor { key: cursor.key[..].into(), token: cursor.token[..].into() }
 }
 
@@ -21,7 +21,7 @@ fn part(child: &Child) -> NewShard {
 }
 
 /// The response to a mutation.
-pub(super) trait Answered {
+pub trait Answered {
     /// The response in the history checker's types.
     fn answer(&self) -> Answer {
         Answer::Done

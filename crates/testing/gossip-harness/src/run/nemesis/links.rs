@@ -62,11 +62,8 @@ impl Nemesis {
     }
 
     pub(super) fn start_partition(&mut self, cut: &PartitionShape, how: LinkFault, cluster: &mut Cluster) -> Value {
-        let shape = if matches!(cut, PartitionShape::Halves(_)) { ":halves".into() } else { cut.edn() };
         let links = cut.links(cluster.nodes.len());
-        let words = links.iter().map(|&(from, to)| format!("[{:?} {:?}]", node_name(from), node_name(to)));
-        let words = words.collect::<Vec<_>>().join(" ");
-        let value = edn(&format!("{{:shape {shape} :how {} :cut [{words}]}}", how.edn()));
+        let value = edn(&cut.recorded_edn(how, cluster.nodes.len()));
         self.partition = Some(self.on_links(value.clone(), EffectCounter::Peers(links.clone()), cluster));
         cluster.wiring.set_peers(how.into(), |from, to| links.contains(&(from, to)));
         value

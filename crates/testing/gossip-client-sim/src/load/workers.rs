@@ -1,55 +1,59 @@
-//! The workload. Each worker holds guards, makes plain calls and watches the run, all at once. An operator replaces the run.
+//! The workers. Each holds guards and locks, makes plain calls and watches the run, all at once.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use gossip_check::service::{Mutation, Root, Write};
 use gossip_client::{Client, Cursor, Grant, LeaseGuard, LeaseOptions, Options, ShardSpec};
+use gossip_harness::schedule::Action;
+use gossip_harness::workload::answers::{cursor, range};
 use tokio::time::timeout;
 
-use crate::answers::{cursor, range};
-use crate::calls::{Caller, write};
-use crate::environment::{
-    DriftingClock, Millis, NODES, chance, duration, index, node_address, now, pick, sleep, within, worker_name,
-};
-use crate::record::{DEADLINE, Hold, HoldEnd, Record, Watch};
+use super::calls::{Caller, NEVER, call_timeout, write};
+use super::shared::Shared;
+use super::{locks, pool};
+use crate::record::{DEADLINE, HoldEnd, Watch, guard_name};
+use crate::scenario::START;
+use crate::world::hosts::Host;
+use crate::world::nodes;
+use crate::world::random::{chance, index, pick, within};
+use crate::world::time::{DriftingClock, Millis, duration, now, sleep, sleep_until};
 
-/// No new work starts after this time.
-const END: Millis = 22_000;
 const SHARDS: usize = 3;
-const LEASES: [Millis; 3] = [1_500, 3_000, 6_000];
+const LEASES: [Millis; 4] = [1_500, 3_000, 6_000, 30_000];
 const WAITS: [Millis; 3] = [0, 500, 2_500];
-
-/// The run that the operator has started last.
-pub(crate) type CurrentRun = Rc<RefCell<Option<String>>>;
+const LONGEST_HOLD: Millis = 12_000;
 
 struct Worker {
     caller: Caller,
-    current: CurrentRun,
 }
 
-/// Runs one worker. The first one is also the operator.
-pub(crate) async fn work(worker: usize, record: Rc<RefCell<Record>>, current: CurrentRun) -> turmoil::Result {
-    // The drift margin allows 10 %.
-    let clock = DriftingClock { nanos_per_milli: pick(&[920_000, 1_000_000, 1_080_000]) };
-    let first = index(NODES);
-    let endpoints = (0..NODES).map(|node| node_address((first + node) % NODES)).collect();
+/// Runs one worker. The first one also creates and cancels the runs.
+pub(crate) async fn work(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
+    Host::Worker(worker).boot();
+    // The drift margin allows 10 % between a worker's clock and a node's.
+    let drift = if shared.scenario.schedule.has(|action| matches!(action, Action::Skew(_))) { 40_000 } else { 80_000 };
+    let clock = DriftingClock { nanos_per_milli: pick(&[1_000_000 - drift, 1_000_000, 1_000_000 + drift]) };
+    let mut endpoints: Vec<String> = nodes::all().map(nodes::address).collect();
+    endpoints.rotate_left(index(shared.scenario.nodes));
     let client = Client::lazy(endpoints, Options { deadline: duration(DEADLINE), ..Options::default() }.clock(clock))?;
-    let this = Worker { caller: Caller { worker, client, clock, record }, current };
+    let this = Worker { caller: Caller { worker, client, clock, shared: Rc::clone(&shared) } };
     let operate = async {
         if worker == 0 {
             this.operate().await;
         }
     };
+    sleep_until(START).await;
     futures::join!(
         operate,
         this.repeat(Worker::hold_guard),
         this.repeat(Worker::use_plain_lease),
-        this.repeat(Worker::watch)
+        this.repeat(Worker::watch),
+        locks::run(&this.caller),
+        pool::run(&this.caller),
     );
-    // Dropped guards release their leases in the background.
-    sleep(3_000).await;
-    Ok(())
+    shared.busy_workers.update(|busy| busy - 1);
+    // The client still releases leases in the background.
+    std::future::pending().await
 }
 
 /// Names are unique across runs, because the checker compares the holders of a name.
@@ -62,15 +66,10 @@ fn next_cursor(grant: &Grant) -> Cursor {
     Cursor::at([&grant.range.start[..], &now().to_be_bytes()].concat())
 }
 
-/// How long to await a call before cancelling it. Usually the call ends first.
-fn call_timeout() -> std::time::Duration {
-    duration(if chance(10) { within(1, 1_500) } else { 10 * END })
-}
-
 impl Worker {
     async fn repeat(&self, task: impl AsyncFn(&Self, &str)) {
-        while now() < END {
-            let current = self.current.borrow().clone();
+        while !self.caller.shared.is_over() {
+            let current = self.caller.shared.current_run.borrow().clone();
             if let Some(run) = current {
                 task(self, &run).await;
             }
@@ -79,8 +78,10 @@ impl Worker {
     }
 
     async fn operate(&self) {
-        let (caller, client) = (&self.caller, &self.caller.client);
-        for run in (0..).map(|number| format!("r{number}")).take_while(|_| now() < END) {
+        let caller = &self.caller;
+        let Caller { client, shared, .. } = caller;
+        for run in (0..).map(|number| format!("r{number}")).take_while(|_| !shared.is_over()) {
+            sleep(within(10, 300)).await;
             let create = (Mutation::CreateRun { metadata: [].into() }, 0);
             if caller.call(&run, create, async |op| client.create_run(op, &run, Vec::new()).await).await.is_err() {
                 continue;
@@ -94,26 +95,28 @@ impl Worker {
             if caller.call(&run, register, send).await.is_err() {
                 continue;
             }
-            self.current.replace(Some(run.clone()));
-            sleep(within(3_000, 14_000).min(END.saturating_sub(now()))).await;
+            shared.current_run.replace(Some(run.clone()));
+            shared.until_over(sleep(within(3_000, 14_000))).await;
             let cancel = (Mutation::CancelRun { reason: "over".into() }, 0);
             let send = async |op| client.cancel_run(op, &run, "over").await;
             while caller.call(&run, cancel.clone(), &send).await.is_err_and(|error| error.reason != "RUN_ENDED") {}
-            self.current.replace(None);
+            shared.current_run.replace(None);
         }
     }
 
-    /// Works under a guard, and relies only on [`LeaseGuard::lost`] to stop in time.
     async fn hold_guard(&self, run: &str) {
-        let Caller { worker, client, clock, record } = &self.caller;
-        let (name, length) = (format!("{}-guard", worker_name(*worker)), pick(&LEASES));
+        let Caller { worker, client, .. } = &self.caller;
+        let name = guard_name(*worker);
+        let length = pick(&LEASES);
         let options = LeaseOptions { wait: duration(pick(&WAITS)), ..LeaseOptions::lease(duration(length)) };
-        let guard = if chance(50) {
-            LeaseGuard::claim(client, run, &name, options).await
-        } else {
-            LeaseGuard::acquire(client, run, &shard_name(run, index(SHARDS)), &name, options).await
+        let take = async {
+            if chance(50) {
+                LeaseGuard::claim(client, run, &name, options).await
+            } else {
+                LeaseGuard::acquire(client, run, &shard_name(run, index(SHARDS)), &name, options).await
+            }
         };
-        let Ok(guard) = guard else { return };
+        let Ok(Ok(guard)) = timeout(call_timeout(), take).await else { return };
         let from = now();
         let checkpoints = async {
             loop {
@@ -124,12 +127,10 @@ impl Worker {
             }
         };
         let work = async { if chance(50) { checkpoints.await } else { std::future::pending::<()>().await } };
-        let lost = tokio::select! {
-            biased;
-            lost = guard.lost() => Some(lost),
-            _ = timeout(duration(within(10, 3 * length / 2)), work) => guard.check().err(),
-        };
-        let (mut to, mut end) = (now(), lost.map_or(HoldEnd::GivenUp, HoldEnd::Lost));
+        let planned = duration(within(10, LONGEST_HOLD.min(3 * length / 2)));
+        let lost = self.caller.work_under(&guard, timeout(planned, work)).await;
+        let mut to = now();
+        let mut end = lost.map_or(HoldEnd::GivenUp, HoldEnd::Lost);
         if end == HoldEnd::GivenUp && chance(5) {
             end = HoldEnd::Completed;
             let mutation = write(guard.lease(), Write::Complete(None));
@@ -142,16 +143,14 @@ impl Worker {
             };
             (_, to) = futures::join!(timeout(call_timeout(), guard.give_back()), other_task);
         }
-        let (run, lease) = (run.to_owned(), guard.lease().clone());
-        let believed_until = clock.true_time(guard.believed_until());
-        record.borrow_mut().holds.push(Hold { worker: *worker, run, lease, length, from, to, believed_until, end });
+        self.caller.record_hold(&guard, length, from..to, end);
     }
 
     /// Takes a lease and writes under it without a guard, even after it has expired.
     async fn use_plain_lease(&self, run: &str) {
         let (caller, client) = (&self.caller, &self.caller.client);
         let (name, lease_ms, wait) =
-            (format!("{}-plain", worker_name(caller.worker)), pick(&LEASES[..2]), pick(&WAITS));
+            (format!("w{}-plain", caller.worker), pick(&LEASES[..2]), pick(&WAITS));
         let (worker, length) = (name.as_str().into(), duration(lease_ms));
         let take = async {
             if chance(50) {
@@ -189,7 +188,7 @@ impl Worker {
     async fn watch(&self, run: &str) {
         let (from, mut seen, mut error) = (now(), Vec::new(), None);
         let mut watch = self.caller.client.watch_run(run);
-        let timer = duration(pick(&[300, 10 * END]));
+        let timer = duration(pick(&[300, NEVER]));
         loop {
             match timeout(timer, watch.next()).await {
                 Ok(Some(Ok(read))) => seen.push((now(), read.value.changed_at)),
@@ -199,6 +198,6 @@ impl Worker {
             }
         }
         let watch = Watch { worker: self.caller.worker, run: run.to_owned(), from, to: now(), seen, error };
-        self.caller.record.borrow_mut().watches.push(watch);
+        self.caller.shared.record.borrow_mut().watches.push(watch);
     }
 }

@@ -3,19 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::{self, Op as Line, OpType, Process, Value};
-use gossip_check::service::{LeaseId, Mutation, Request, Write};
-use gossip_core::coordination::{Answer, Command, LeaseRef, Op};
+use gossip_check::service::Request;
+use gossip_core::coordination::{Answer, Command, Op};
+use gossip_sim::convert;
 
-use crate::environment::Millis;
-use crate::log::Log;
-use crate::record::{Call, CallEnd, Hold, Record};
+use super::evidence::Evidence;
+use crate::record::{Call, CallEnd, Hold, RECORDED_TENANT};
+use crate::world::findings::violation;
+use crate::world::time::{Millis, nanos};
 
 fn number(number: u64) -> Value {
     Value::Int(number as i64)
-}
-
-fn nanos(time: Millis) -> i64 {
-    time as i64 * 1_000_000
 }
 
 /// Each call has a process of its own.
@@ -27,10 +25,9 @@ struct Builder {
     unheard: BTreeMap<u128, Vec<Value>>,
 }
 
-/// # Errors
-/// A node received a request that neither a worker nor a guard can have made.
-pub(crate) fn build(record: &Record, log: &Log) -> Result<Vec<Line>, String> {
-    let mut builder = Builder::default();
+/// Adds the workers' calls to `lines`.
+pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -> Vec<Line> {
+    let mut builder = Builder { lines, ..Builder::default() };
     let successes = record.calls.iter().filter_map(|call| call.end.as_ref()).filter(|end| end.outcome.is_ok());
     let heard: BTreeSet<u64> = successes.filter_map(|end| Some(end.place?.effect_index)).collect();
     for (index, entry) in log.entries.iter().filter(|(index, entry)| entry.took_effect && !heard.contains(index)) {
@@ -40,36 +37,26 @@ pub(crate) fn build(record: &Record, log: &Log) -> Result<Vec<Line>, String> {
     }
     record.calls.iter().for_each(|call| builder.add_call(call));
     let recorded: BTreeSet<u128> = record.calls.iter().map(|call| call.op_id).collect();
-    for (op_id, (at, command)) in log.received.iter().filter(|(op_id, _)| !recorded.contains(op_id)) {
-        let request = of_guard(command).ok_or_else(|| format!("no worker used the op id of {command:?}"))?;
-        builder.invoke(*at, *op_id, &request);
+    for (op_id, attempts) in log.attempts.iter().filter(|(op_id, _)| !recorded.contains(op_id)) {
+        if attempts.command.tenant.as_str() != RECORDED_TENANT {
+            continue;
+        }
+        if !is_of_guard(&attempts.command) {
+            violation(format!("S5: no worker used the op id of {:?}", attempts.command));
+        }
+        builder.invoke(attempts.received[0], *op_id, &convert::request(&attempts.command), 0);
     }
-    record.holds.iter().for_each(|hold| builder.add_section(hold));
+    let of_guards = record.holds.iter().filter(|hold| hold.lease.worker.ends_with("-guard"));
+    of_guards.for_each(|hold| builder.add_section(hold));
     builder.lines.sort_by_key(|line| line.time);
     history::number(&mut builder.lines);
-    Ok(builder.lines)
+    builder.lines
 }
 
-/// Converts a request whose op id a guard chooses.
-fn of_guard(command: &Command) -> Option<Request> {
-    let worker = command.op.worker().map(|worker| worker.as_str()).filter(|name| name.ends_with("-guard"))?;
-    let write = |lease: &LeaseRef, write| {
-        Mutation::Write(
-            LeaseId { shard: lease.shard.as_str().into(), worker: worker.into(), fence: lease.fence.0 },
-            write,
-        )
-    };
-    let mutation = match &command.op {
-        Op::Acquire { shard, lease_ms, .. } => {
-            Mutation::Acquire { shard: shard.as_str().into(), worker: worker.into(), lease_ms: *lease_ms }
-        }
-        Op::Claim { lease_ms, .. } => Mutation::Claim { worker: worker.into(), lease_ms: *lease_ms },
-        Op::Renew { lease, lease_ms } => write(lease, Write::Renew { lease_ms: *lease_ms }),
-        Op::Release { lease } => write(lease, Write::Release),
-        _ => return None,
-    };
-    let (tenant, run) = (command.tenant.as_str().into(), command.run.as_str().into());
-    Some(Request { tenant, run, op_id: command.op_id.to_string().into(), mutation })
+/// Whether a guard chooses the op id of this request.
+fn is_of_guard(command: &Command) -> bool {
+    matches!(command.op, Op::Acquire { .. } | Op::Claim { .. } | Op::Renew { .. } | Op::Release { .. })
+        && command.op.worker().is_some_and(|worker| worker.as_str().ends_with("-guard"))
 }
 
 impl Builder {
@@ -77,15 +64,18 @@ impl Builder {
         Line::new(Process::Client(self.process), typ, f, value, nanos(at))
     }
 
-    fn invoke(&mut self, at: Millis, op_id: u128, request: &Request) {
+    fn invoke(&mut self, at: Millis, op_id: u128, request: &Request, wait: Millis) {
         self.process += 1;
         let mut line = self.line(OpType::Invoke, request.mutation.name(), request.to_value(), at);
         line.ext.set("unheard", Value::Vec(self.unheard.remove(&op_id).unwrap_or_default()));
+        if wait > 0 {
+            line.ext.set("wait-ms", number(wait));
+        }
         self.lines.push(line);
     }
 
     fn add_call(&mut self, call: &Call) {
-        self.invoke(call.from, call.op_id, &call.request);
+        self.invoke(call.from, call.op_id, &call.request, call.wait);
         let Some(CallEnd { at, outcome, place, believed_until }) = &call.end else { return };
         let (f, sent) = (call.request.mutation.name(), call.request.to_value());
         let mut line = match outcome {

@@ -1,0 +1,70 @@
+//! The input of the checks, and the bounds that they share.
+
+use std::fmt::Debug;
+
+use gossip_core::coordination::answer::Grant;
+use gossip_core::coordination::{Answer, Op};
+use gossip_harness::contract;
+
+use crate::record::Record;
+use crate::world::log::{Entry, Log};
+use crate::world::outages::Conditions;
+use crate::world::time::Millis;
+
+/// Guarantees A1 and A3: while the cluster serves, a response or a change arrives within this time.
+pub(super) const PROMPT: Millis = 3_000;
+/// The time for a connection, a redirect and a commit.
+pub(super) const ROUND_TRIPS: Millis = 300;
+/// The timeout of one attempt.
+pub(super) const ATTEMPT: Millis = 1_000;
+
+/// The error starts with the name of the violated rule.
+pub(crate) type Checked = Result<(), String>;
+
+pub(crate) struct Evidence {
+    pub(crate) record: Record,
+    pub(crate) log: Log,
+    pub(crate) conditions: Conditions,
+    pub(crate) end: Millis,
+    /// Whether all phases ran. Otherwise the record lacks the holds and watches that were in progress.
+    pub(crate) is_complete: bool,
+}
+
+impl Evidence {
+    /// The log without the entries of the contract load, which checks them itself.
+    pub(super) fn own_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.log.entries.values().filter(|entry| !entry.command.tenant.as_str().starts_with(contract::TENANTS))
+    }
+
+    /// The entries that granted a lease, in order.
+    pub(super) fn grants(&self) -> impl Iterator<Item = (&Entry, &Grant)> {
+        self.own_entries().filter_map(|entry| match &entry.outcome {
+            Ok(Answer::Granted(grant)) if entry.took_effect => Some((entry, grant as &Grant)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn cancelled_at(&self, run: &str) -> Option<Millis> {
+        let cancels = |entry: &&Entry| matches!(entry.command.op, Op::CancelRun { .. }) && entry.took_effect;
+        self.own_entries().filter(cancels).find(|entry| entry.command.run.as_str() == run).map(|entry| entry.at)
+    }
+}
+
+pub(super) fn ensure(holds: bool, what: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(what()) }
+}
+
+/// Checks each item, and adds the first one that fails to its error.
+pub(super) fn for_each<T: Debug>(items: &[T], mut check: impl FnMut(&T) -> Checked) -> Checked {
+    items.iter().try_for_each(|item| check(item).map_err(|why| format!("{why}: {item:?}")))
+}
+
+/// When the lease from this grant or renewal expires, unless it is renewed or the leader changes.
+pub(super) fn expiry(entry: &Entry) -> Option<Millis> {
+    match entry.command.op {
+        Op::Acquire { lease_ms, .. } | Op::Claim { lease_ms, .. } | Op::Lock { lease_ms, .. } | Op::Renew { lease_ms, .. } => {
+            Some(entry.at + lease_ms)
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,41 @@
+//! Checks the limits on disk space and memory against the log.
+
+use gossip_core::coordination::{Op, Rejection};
+
+use super::evidence::{Checked, Evidence, ensure};
+use crate::record::FLOODING_TENANT;
+use crate::scenario::SMALL_BUDGET;
+use crate::world::log::Entry;
+use crate::world::time::Millis;
+
+/// The time for a measurement of the free space, and for the gossip about it.
+const NOTICE: Millis = 6_500;
+
+/// New data is accepted if a majority has space for it, and refused if no node has.
+pub(super) fn check_disks(evidence: &Evidence) -> Checked {
+    let conditions = &evidence.conditions;
+    for Entry { at, command, outcome, took_effect, .. } in evidence.own_entries() {
+        if let Err(refusal @ Rejection::LimitExceeded { .. }) = outcome {
+            ensure(!conditions.ample_space.is_clear_before(*at, NOTICE), || {
+                format!("disk: a majority had space, but a {} was refused at {at} ms: {refusal}", command.op.name())
+            })?;
+        }
+        if *took_effect && matches!(command.op, Op::CreateRun { .. }) {
+            ensure(!conditions.no_space.is_clear_before(*at, NOTICE), || {
+                format!("disk: no node had space, but a run was created at {at} ms")
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Entries with one stamp were in the leader's memory together.
+pub(super) fn check_memory(evidence: &Evidence) -> Checked {
+    let flood: Vec<&Entry> = evidence.own_entries().filter(|entry| entry.command.tenant.as_str() == FLOODING_TENANT).collect();
+    flood.chunk_by(|a, b| a.stamp == b.stamp).try_for_each(|entries| {
+        let bytes: usize = entries.iter().map(|entry| entry.command.size()).sum();
+        ensure(bytes <= SMALL_BUDGET as usize, || {
+            format!("memory: the leader held {bytes} bytes of one tenant's requests at {} ms", entries[0].at)
+        })
+    })
+}

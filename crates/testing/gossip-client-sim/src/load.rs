@@ -1,0 +1,9 @@
+//! The clients of a seed.
+
+mod calls;
+pub(crate) mod limits;
+mod locks;
+pub(crate) mod pool;
+pub(crate) mod shared;
+pub(crate) mod stubs;
+pub(crate) mod workers;

@@ -1,0 +1,57 @@
+//! The state that all clients of a seed share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use gossip_harness::recorder::Recorder;
+use tokio::sync::watch;
+
+use crate::record::Record;
+use crate::scenario::Scenario;
+use crate::world::hosts::WORKERS;
+
+pub(crate) struct Shared {
+    pub(crate) scenario: Scenario,
+    pub(crate) record: RefCell<Record>,
+    /// It has the steps of the nemesis, and the nodes' reports about themselves.
+    pub(crate) recorder: Recorder,
+    /// Once this is true, no new work starts.
+    pub(crate) over: watch::Sender<bool>,
+    pub(crate) busy_workers: Cell<usize>,
+    /// The run that was started last.
+    pub(super) current_run: RefCell<Option<String>>,
+    /// The pool's items whose work is running, each with its worker.
+    pub(super) working_items: RefCell<BTreeSet<(Vec<u8>, usize)>>,
+}
+
+impl Shared {
+    pub(crate) fn new(scenario: Scenario) -> Self {
+        Shared {
+            scenario,
+            record: RefCell::default(),
+            recorder: Recorder::start(),
+            over: watch::Sender::new(false),
+            busy_workers: Cell::new(WORKERS),
+            current_run: RefCell::default(),
+            working_items: RefCell::default(),
+        }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        *self.over.borrow()
+    }
+
+    pub(super) async fn ended(&self) {
+        // The sender is never dropped.
+        let _ = self.over.subscribe().wait_for(|is_over| *is_over).await;
+    }
+
+    /// Cancels `work` when the load ends.
+    pub(super) async fn until_over<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            result = work => Some(result),
+            () = self.ended() => None,
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Plain gRPC stubs at every node. They set no deadline and no optional field, and never retry, so they show the
+//! faults of a node that the client library would hide.
+
+use std::rc::Rc;
+
+use futures::future::join_all;
+use gossip_client::{Client, OpId};
+use gossip_harness::schedule::node_name;
+use gossip_proto::errors::ErrorDetail;
+use gossip_proto::v1::run_service_client::RunServiceClient;
+use gossip_proto::v1::{ListRunsRequest, StartRunRequest, WatchRunRequest};
+use gossip_tls::Dialer;
+use tokio::task::spawn_local;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+use tonic::transport::{Channel, Endpoint};
+
+use super::shared::Shared;
+use crate::record::{StubWatch, StubWrite};
+use crate::world::findings::{count, violation};
+use crate::world::log::LOG;
+use crate::world::nodes;
+use crate::world::random::within;
+use crate::world::time::{now, sleep};
+
+const TENANT: &str = "stubs";
+
+#[derive(Clone)]
+struct Stub {
+    node: usize,
+    runs: RunServiceClient<Channel>,
+    shared: Rc<Shared>,
+}
+
+pub(crate) async fn run(shared: &Rc<Shared>, client: &Client) {
+    let connect = |node| {
+        let endpoint = Endpoint::from_shared(format!("http://{}", nodes::address(node))).expect("a valid address");
+        Stub { node, runs: RunServiceClient::new(Dialer::default().connect_lazy(&endpoint)), shared: Rc::clone(shared) }
+    };
+    let stubs: Vec<Stub> = nodes::all().map(connect).collect();
+    let read_and_write = async |stub: &Stub| {
+        while !shared.is_over() {
+            spawn_local(stub.clone().read());
+            spawn_local(stub.clone().write());
+            sleep(within(10, 1_200)).await;
+        }
+    };
+    futures::join!(join_all(stubs.iter().map(read_and_write)), watch_short_runs(shared, client, &stubs));
+}
+
+/// The last change of a run often reaches a node during a fault, or inside a snapshot.
+async fn watch_short_runs(shared: &Shared, client: &Client, stubs: &[Stub]) {
+    let client = client.for_tenant(TENANT);
+    for run in (0..).map(|number| format!("watched-{number}")).take_while(|_| !shared.is_over()) {
+        if client.create_run(client.op_id(), &run, Vec::new()).await.is_ok() {
+            stubs.iter().for_each(|stub| drop(spawn_local(stub.clone().watch(run.clone()))));
+        }
+        sleep(within(100, 1_000)).await;
+        while client.cancel_run(client.op_id(), &run, "over").await.is_err_and(|error| error.is_passing()) {}
+    }
+}
+
+impl Stub {
+    /// A read must include every entry that any node had applied before.
+    async fn read(mut self) {
+        let newest = LOG.with_borrow(|log| log.entries.keys().next_back().copied().unwrap_or(0));
+        let request = ListRunsRequest { tenant: "empty".into(), ..ListRunsRequest::default() };
+        let Ok(response) = self.runs.list_runs(request).await else { return };
+        let seen = response.into_inner().read.unwrap_or_default().applied_index;
+        count("reads of stubs", 1);
+        if seen < newest {
+            violation(format!("S8: {} read entry {seen} at {} ms, after entry {newest}", node_name(self.node), now()));
+        }
+    }
+
+    async fn write(mut self) {
+        let op_id = OpId::random();
+        let record = &self.shared.record;
+        let number = record.borrow().stub_writes.len();
+        record.borrow_mut().stub_writes.push(StubWrite { node: self.node, op_id: op_id.get(), from: now(), end: None });
+        let message = StartRunRequest { tenant: TENANT.into(), run: "absent".into(), op_id: op_id.to_string() };
+        let mut request = Request::new(message);
+        request.metadata_mut().insert("gossip-forward", MetadataValue::from_static("1"));
+        let outcome = self.runs.start_run(request).await.map(drop).map_err(|error| ErrorDetail::from_status(&error));
+        record.borrow_mut().stub_writes[number].end = Some((now(), outcome));
+    }
+
+    async fn watch(mut self, run: String) {
+        let record = &self.shared.record;
+        let number = record.borrow().stub_watches.len();
+        record.borrow_mut().stub_watches.push(StubWatch { node: self.node, run: run.clone(), from: now(), to: None });
+        if let Ok(mut changes) = self.runs.watch_run(WatchRunRequest { tenant: TENANT.into(), run }).await {
+            while let Ok(Some(_)) = changes.get_mut().message().await {}
+        }
+        record.borrow_mut().stub_watches[number].to = Some(now());
+    }
+}

@@ -1,0 +1,222 @@
+//! Executes a fault schedule on the simulated machines, and records its steps as a local run does.
+
+mod disks;
+mod links;
+pub(crate) mod members;
+mod points;
+
+use gossip_check::faults::{Effect, Fault, starts};
+use gossip_check::history::Value;
+use gossip_client::Client;
+use gossip_harness::recorder::Recorder;
+use gossip_harness::schedule::{Action, FaultTarget, SlowNodes, node_name};
+
+use crate::scenario::{Extra, START, Scenario};
+use crate::world::findings::{count, violation};
+use crate::world::hosts::WORKERS;
+use crate::world::network::LINK_FAULTS;
+use crate::world::nodes::{self, FIRST_PORT, Node};
+use crate::world::random::chance;
+use crate::world::time::{Millis, NO_SKEW, NodeClock, is_paused, now, sleep_until, wait_for};
+
+/// How long a step waits for the cluster. Waiting delays the steps that end other faults.
+const STEP_TIMEOUT: Millis = 2_000;
+/// The node's own limit for a shutdown is 3 s.
+const SHUTDOWN_TIMEOUT: Millis = 4_000;
+
+/// The value of a step's record, or why the step had no effect.
+type Executed = Result<Value, &'static str>;
+
+pub(crate) struct Nemesis<'a> {
+    scenario: &'a Scenario,
+    recorder: &'a Recorder,
+    client: &'a Client,
+    /// The node that was leader at the last power loss.
+    last_leader: Option<usize>,
+    points: points::Points,
+}
+
+fn names(nodes: &[usize]) -> Value {
+    Value::from(nodes.iter().copied().map(node_name).collect::<Vec<_>>())
+}
+
+fn edn(text: &str) -> Value {
+    text.parse().expect("a schedule's values are valid EDN")
+}
+
+fn running(targets: &[FaultTarget]) -> Result<Vec<usize>, &'static str> {
+    let is_target = |node: &usize| targets.iter().any(|target| target.node() == *node);
+    let found: Vec<usize> = nodes::all().filter(is_target).filter(|node| nodes::is_up(*node)).collect();
+    if found.is_empty() { Err("its targets were down") } else { Ok(found) }
+}
+
+impl<'a> Nemesis<'a> {
+    pub(crate) fn new(scenario: &'a Scenario, recorder: &'a Recorder, client: &'a Client) -> Self {
+        Nemesis { scenario, recorder, client, last_leader: None, points: points::Points::new(scenario) }
+    }
+
+    /// Executes all steps. A fault that began late still lasts as long as planned.
+    pub(crate) async fn run(&mut self) {
+        let schedule = &self.scenario.schedule;
+        let mut delays = Vec::new();
+        for (step, beginning) in schedule.steps.iter().zip(schedule.beginnings()) {
+            let planned = START + step.at_ms;
+            sleep_until(planned + beginning.map_or(0, |index| delays[index])).await;
+            self.step(step.action.clone()).await;
+            delays.push(now() - planned);
+        }
+    }
+
+    /// Ends every fault except the removal of a node. A stored schedule may leave faults active.
+    pub(crate) fn end_faults(&mut self) {
+        self.points.release();
+        LINK_FAULTS.take();
+        for node in nodes::all() {
+            NodeClock::with(node, |clock| clock.set_paused(false));
+            NodeClock::with(node, |clock| clock.set_skew(NO_SKEW));
+            nodes::with(node, |node| node.sync_delay = 0);
+        }
+        self.start(None);
+    }
+
+    async fn step(&mut self, mut action: Action) {
+        let f = action.f();
+        if starts(f, &Effect::DISCONNECTING) {
+            self.points.await_exchange().await;
+        }
+        action.resolve(async { nodes::leader() }).await;
+        let executed = self.execute(&action).await;
+        if let Some(fault) = Fault::started_by(f) {
+            count(&format!("faults: {}", fault.name()), executed.is_ok().into());
+        }
+        match executed {
+            Ok(value) => self.recorder.nemesis(f, value, None),
+            Err(why) => {
+                self.recorder.nemesis(f, names(&[]), None);
+                self.recorder.nemesis(f, names(&[]), Some(("no-effect", why)));
+            }
+        }
+    }
+
+    /// Records the start of a step that affects its nodes before it completes.
+    fn begin(&self, fault: Fault, nodes: &[usize]) {
+        self.recorder.nemesis(fault.start(), names(nodes), None);
+    }
+
+    async fn execute(&mut self, action: &Action) -> Executed {
+        match action {
+            Action::StartPartition(shape, how) => {
+                links::start_partition(shape, *how);
+                return Ok(edn(&shape.recorded_edn(*how, self.scenario.nodes)));
+            }
+            Action::StopPartition => links::stop_partition(),
+            Action::NarrowLinks(rate) => {
+                LINK_FAULTS.with_borrow_mut(|faults| faults.bandwidth = Some(*rate));
+                return Ok(edn(&action.value()).with("nodes", names(&Vec::from_iter(nodes::all()))));
+            }
+            Action::WidenLinks => LINK_FAULTS.with_borrow_mut(|faults| faults.bandwidth = None),
+            Action::StartClientFault(target, fault) => {
+                links::start_client_fault(target.node(), *fault, self.scenario.extra == Extra::Floods);
+            }
+            Action::StopClientFault => links::stop_client_faults(),
+            Action::PauseWorkers(workers) => {
+                // One worker continues, as some do in the run that a stored schedule comes from.
+                let paused = workers.iter().map(|worker| worker % WORKERS).take(WORKERS - 1);
+                LINK_FAULTS.with_borrow_mut(|faults| faults.isolated = paused.collect());
+            }
+            Action::ResumeWorkers => LINK_FAULTS.with_borrow_mut(|faults| faults.isolated.clear()),
+            Action::ArmPoint(point) => self.points.arm(*point),
+            Action::ReleasePoint => {
+                let point = self.points.release().ok_or("no exchange reached the point")?;
+                return Ok(edn(&Action::ArmPoint(point).value()));
+            }
+            Action::Kill(targets) => return Ok(self.kill(&running(targets)?).await),
+            Action::PowerLoss(targets) => {
+                let hit = running(targets)?;
+                self.last_leader = nodes::leader();
+                self.begin(Fault::PowerLoss, &hit);
+                disks::lose_power(&hit).await;
+                return Ok(names(&hit));
+            }
+            Action::Start => return Ok(self.start(None)),
+            Action::StartFollowers => return Ok(self.start(self.last_leader)),
+            Action::SlowSync(slow, delay) | Action::SlowDisk(slow, delay) => return Ok(delay_syncs(*slow, *delay)),
+            Action::ResetSync | Action::ResetDisk => drop(delay_syncs(SlowNodes::All, 0)),
+            Action::Pause(targets) => return Ok(set_paused(&running(targets)?, true)),
+            Action::Resume => return Ok(set_paused(&Vec::from_iter(nodes::all().filter(|node| is_paused(*node))), false)),
+            Action::Skew(skews) => {
+                skews.iter().for_each(|(target, skew)| NodeClock::with(target.node(), |clock| clock.set_skew(*skew)));
+                // The next leader's clock differs from this one's.
+                let client = self.client.clone();
+                tokio::spawn(async move { client.transfer_leader(None).await });
+            }
+            Action::ResetClock => nodes::all().for_each(|node| NodeClock::with(node, |clock| clock.set_skew(NO_SKEW))),
+            Action::Shrink(target) | Action::DamageDisk(target, _) => return self.remove(target.node(), action).await,
+            Action::Grow => return Ok(names(&members::grow(self.client, STEP_TIMEOUT).await)),
+            Action::Upgrade(_) | Action::Downgrade(_) | Action::Custom(_) => unreachable!("no scenario has this step"),
+        }
+        Ok(edn(&action.value()))
+    }
+
+    async fn kill(&self, hit: &[usize]) -> Value {
+        if self.scenario.is_planned && chance(25) && !hit.iter().any(|node| is_paused(*node)) {
+            self.begin(Fault::Kill, hit);
+            hit.iter().for_each(|node| nodes::with(*node, Node::terminate));
+            if !wait_for(SHUTDOWN_TIMEOUT, || !hit.iter().any(|node| nodes::is_up(*node))).await {
+                violation(format!("node: one of {} ignored SIGTERM until {} ms", names(hit), now()));
+            }
+        }
+        hit.iter().copied().for_each(nodes::kill);
+        names(hit)
+    }
+
+    /// Starts the members that are down.
+    fn start(&self, except: Option<usize>) -> Value {
+        let is_down = |node: &usize| !nodes::is_up(*node) && nodes::with(*node, |node| node.is_member());
+        let started: Vec<usize> = nodes::all().filter(is_down).filter(|node| Some(*node) != except).collect();
+        for &node in &started {
+            let is_unmoved = |other| nodes::with(other, |other| other.port == FIRST_PORT);
+            let others_stay = nodes::all().filter(|other| *other != node).all(is_unmoved);
+            if self.scenario.extra == Extra::Moves && self.scenario.nodes > 1 && others_stay {
+                nodes::with(node, |node| node.port += 1);
+            }
+            nodes::with(node, Node::start);
+        }
+        names(&started)
+    }
+
+    /// First finishes an earlier replacement, because the loss of a second disk could destroy the majority.
+    async fn remove(&self, node: usize, action: &Action) -> Executed {
+        let grown = members::grow(self.client, STEP_TIMEOUT).await;
+        if !grown.is_empty() {
+            self.recorder.nemesis(Fault::Shrink.stop(), names(&grown), None);
+        }
+        if self.scenario.nodes == 1 || !members::await_voters(self.client, STEP_TIMEOUT).await {
+            return Err("the cluster has too few voters");
+        }
+        self.begin(Fault::Shrink, &[node]);
+        let mut value = names(&[node]);
+        if matches!(action, Action::DamageDisk(..)) {
+            let what = disks::damage(node, self.scenario.is_planned).await;
+            value = Value::map([("node", &node_name(node)[..]), ("what", what)]);
+        }
+        members::shrink(self.client, node, STEP_TIMEOUT).await;
+        Ok(value)
+    }
+}
+
+fn set_paused(hit: &[usize], is_paused: bool) -> Value {
+    hit.iter().for_each(|node| NodeClock::with(*node, |clock| clock.set_paused(is_paused)));
+    names(hit)
+}
+
+fn delay_syncs(slow: SlowNodes, delay: Millis) -> Value {
+    let is_hit = |node: &usize| match slow {
+        SlowNodes::All => true,
+        SlowNodes::Followers => Some(*node) != nodes::leader(),
+        SlowNodes::One(target) => *node == target.node(),
+    };
+    let hit: Vec<usize> = nodes::all().filter(is_hit).collect();
+    hit.iter().for_each(|node| nodes::with(*node, |node| node.sync_delay = delay));
+    Value::map([("nodes", names(&hit))]).with("ms", delay as i64)
+}

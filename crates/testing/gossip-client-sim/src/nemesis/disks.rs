@@ -1,0 +1,61 @@
+//! Power loss, corruption and I/O errors, on the disks of `gossip-sim`.
+
+use gossip_sim::faults::{Fault, FaultSet};
+use gossip_sim::fs::Failure;
+use gossip_sim::reach::RunCoverage;
+use gossip_sim::rng::{Rng, Subject};
+
+use crate::world::nodes::{self, Node};
+use crate::world::random::{bits, index, within};
+use crate::world::time::{Millis, TICK, sleep, wait_for};
+
+/// How long a node may run on a bad disk before the operator replaces it.
+const TIME_TO_FAIL: Millis = 500;
+
+fn disk_random() -> Rng {
+    Rng::stream(bits(), Subject::Disk(0))
+}
+
+/// A write and its sync are one step of a task. So the disks stop a few operations ahead, which may be inside a write.
+pub(super) async fn lose_power(hit: &[usize]) {
+    for &node in hit {
+        nodes::with(node, Node::expect_failure);
+        nodes::with(node, |node| node.disk.fail_after(within(0, 4), Failure::Crash));
+    }
+    sleep(2 * TICK).await;
+    let faults = FaultSet::of(&Fault::POWER_LOSS);
+    for &node in hit {
+        nodes::kill(node);
+        nodes::with(node, |node| node.disk.lose_power(&mut disk_random(), faults, &mut RunCoverage::default()));
+    }
+}
+
+/// Corrupts a node's data, or with `may_fail` sometimes fails an operation instead. Returns a description.
+pub(super) async fn damage(node: usize, may_fail: bool) -> &'static str {
+    let kind = if may_fail { index(4) } else { 0 };
+    if kind == 0 {
+        nodes::kill(node);
+    }
+    let what = nodes::with(node, |node| match kind {
+        0 => {
+            node.disk.corrupt(&mut disk_random());
+            node.start();
+            "a file was corrupted"
+        }
+        1 => {
+            node.disk.fail_next_sync();
+            "a sync failed"
+        }
+        2 => {
+            node.disk.fail_after(within(0, 8), Failure::Io);
+            "an operation failed with EIO"
+        }
+        _ => {
+            node.disk.fail_after(within(0, 8), Failure::NoSpace);
+            "an operation failed with ENOSPC"
+        }
+    });
+    nodes::with(node, Node::expect_failure);
+    wait_for(TIME_TO_FAIL, || !nodes::is_up(node)).await;
+    what
+}

@@ -1,0 +1,72 @@
+//! Starts and ends the faults of links.
+//!
+//! After a cut, a Jepsen run retransmits the data, and a local run resets the connections. Here the seed chooses.
+
+use gossip_harness::schedule::{ClientFault, LinkFault, PartitionShape, node_name};
+use tokio::io::AsyncWriteExt;
+
+use crate::world::findings::violation;
+use crate::world::hosts::Host;
+use crate::world::network::LINK_FAULTS;
+use crate::world::nodes::{self, FILE_LIMIT};
+use crate::world::random::chance;
+use crate::world::sockets;
+use crate::world::time::{Millis, now, wait_for};
+
+/// The preface of HTTP/2, and an empty SETTINGS frame.
+const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+pub(super) fn start_partition(shape: &PartitionShape, how: LinkFault) {
+    let links = shape.links(nodes::all().len());
+    LINK_FAULTS.with_borrow_mut(|faults| faults.peers = links.iter().map(|link| (*link, how)).collect());
+    if matches!(how, LinkFault::Tear { .. }) {
+        links.into_iter().for_each(|(from, to)| sockets::reset(Host::Node(from), Host::Node(to)));
+    }
+}
+
+pub(super) fn stop_partition() {
+    let resets = chance(50);
+    for ((from, to), how) in LINK_FAULTS.with_borrow_mut(|faults| std::mem::take(&mut faults.peers)) {
+        if resets && how == LinkFault::Drop {
+            sockets::reset(Host::Node(from), Host::Node(to));
+        }
+    }
+}
+
+/// With `floods`, a node whose responses would be lost has too many connections instead.
+pub(super) fn start_client_fault(node: usize, fault: ClientFault, floods: bool) {
+    if floods && matches!(fault, ClientFault::Hang | ClientFault::LoseAnswers) {
+        LINK_FAULTS.with_borrow_mut(|faults| faults.flooded.insert(node));
+        tokio::task::spawn_local(flood(node));
+    } else {
+        LINK_FAULTS.with_borrow_mut(|faults| faults.clients.insert(node, fault));
+    }
+}
+
+pub(super) fn stop_client_faults() {
+    LINK_FAULTS.with_borrow_mut(|faults| faults.flooded.clear());
+    for (node, fault) in LINK_FAULTS.with_borrow_mut(|faults| std::mem::take(&mut faults.clients)) {
+        if matches!(fault, ClientFault::Hang | ClientFault::LoseAnswers) && chance(50) {
+            Host::clients().for_each(|client| sockets::reset(client, Host::Node(node)));
+        }
+    }
+}
+
+/// Keeps as many idle connections open as the node has file descriptors. It must leave some for its store and peers.
+async fn flood(node: usize) {
+    let port = nodes::with(node, |node| node.port);
+    let mut connections = tokio::task::JoinSet::new();
+    for _ in 0..FILE_LIMIT {
+        connections.spawn(async move {
+            let mut connection = sockets::connect(node_name(node), port).await?;
+            connection.write_all(GREETING).await?;
+            tokio::io::copy(&mut connection, &mut tokio::io::sink()).await
+        });
+    }
+    let is_over = || !LINK_FAULTS.with_borrow(|faults| faults.flooded.contains(&node));
+    let is_exhausted = || sockets::open_count(Host::Node(node)) >= FILE_LIMIT;
+    wait_for(Millis::MAX, || is_over() || is_exhausted()).await;
+    if is_exhausted() {
+        violation(format!("connections: {} had no file descriptor left at {} ms", node_name(node), now()));
+    }
+}

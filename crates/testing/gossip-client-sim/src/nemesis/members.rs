@@ -1,0 +1,78 @@
+//! Removes nodes and adds them again. A change that another fault interrupts is finished by the next [`grow`].
+
+use gossip_client::Client;
+use gossip_harness::schedule::node_name;
+use tokio::time::timeout;
+
+use crate::world::nodes::{self, Membership};
+use crate::world::time::{Millis, duration, sleep};
+
+const RETRY_DELAY: Millis = 100;
+
+/// Returns whether an attempt succeeded within the limit.
+async fn retry(limit: Millis, attempt: impl AsyncFn() -> Option<()>) -> bool {
+    let attempts = async {
+        while attempt().await.is_none() {
+            sleep(RETRY_DELAY).await;
+        }
+    };
+    timeout(duration(limit), attempts).await.is_ok()
+}
+
+/// Adds or removes a node. All attempts have one op id, so that a late one cannot undo the next change.
+async fn change(client: &Client, node: usize, is_added: bool, limit: Millis) -> bool {
+    let name = node_name(node);
+    let op = nodes::with(node, |node| *node.pending_change.get_or_insert_with(|| client.op_id()));
+    let attempt = async || {
+        if is_added {
+            client.add_node_under(op, &name, &nodes::address(node)).await.ok().map(drop)
+        } else {
+            client.remove_node_under(op, &name).await.ok()
+        }
+    };
+    let is_done = retry(limit, attempt).await;
+    nodes::with(node, |node| node.pending_change.take_if(|_| is_done));
+    is_done
+}
+
+/// Removes a node from the cluster, stops it and deletes its data.
+pub(super) async fn shrink(client: &Client, node: usize, limit: Millis) {
+    nodes::with(node, |node| node.membership = Membership::Leaving);
+    if change(client, node, false, limit).await {
+        nodes::kill(node);
+        nodes::with(node, |node| {
+            node.replace_disk();
+            node.membership = Membership::Removed;
+        });
+    }
+}
+
+/// Adds the removed nodes again, and returns them.
+pub(crate) async fn grow(client: &Client, limit: Millis) -> Vec<usize> {
+    let mut added = Vec::new();
+    for node in nodes::all() {
+        let is = |membership| nodes::with(node, |node| node.membership == membership);
+        if is(Membership::Leaving) {
+            shrink(client, node, limit).await;
+        }
+        if is(Membership::Removed) && change(client, node, true, limit).await {
+            nodes::with(node, |node| {
+                node.membership = Membership::Rejoined;
+                node.start();
+            });
+            added.push(node);
+        }
+    }
+    added
+}
+
+/// Returns whether every node became a voter at its current address within the limit.
+pub(crate) async fn await_voters(client: &Client, limit: Millis) -> bool {
+    retry(limit, async || {
+        // Another node's list may be out of date.
+        let members = client.pinned(&nodes::address(nodes::leader()?)).members().await.ok()?;
+        let votes = |node| members.iter().any(|member| member.voter && member.address == nodes::address(node));
+        nodes::all().all(|node| votes(node) && nodes::with(node, |node| node.is_member())).then_some(())
+    })
+    .await
+}

@@ -1,0 +1,144 @@
+//! The phases of a seed: load under faults, recovery, and the checks of a cluster at rest.
+
+use std::rc::Rc;
+
+use anyhow::{Result, ensure};
+use gossip_check::faults::HEAL;
+use gossip_check::history::Value;
+use gossip_client::{Agreement, Client, Options};
+use gossip_harness::contract::{self, Contract};
+use gossip_harness::coverage::Coverage;
+use gossip_harness::quiet::{self, Samples};
+use gossip_harness::result::Status;
+use gossip_harness::schedule::node_name;
+use gossip_harness::workload::{Caller, Duplicates, NodeAddress, Start, Watcher};
+
+use crate::load::shared::Shared;
+use crate::load::{limits, pool, stubs};
+use crate::nemesis::{Nemesis, members};
+use crate::scenario::{Extra, START};
+use crate::world::findings::{count, violation};
+use crate::world::hosts::Host;
+use crate::world::time::{Millis, duration, sleep_until, wait_for};
+use crate::world::{nodes, sockets};
+
+/// The bounds of guarantees S6 and G1.
+const RECOVERY: Millis = 60_000;
+const CONVERGENCE: Millis = 15_000;
+/// The connections to one node that the workers and the operator keep.
+const IDLE_CLIENTS: usize = 12;
+/// The watcher's process number in the history. Those of the workers' calls are lower.
+const WATCHER: i64 = 1_000_000_000;
+
+/// An error is a violation after which the remaining checks would be meaningless.
+pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
+    Host::Operator.boot();
+    let client = Client::lazy(nodes::all().map(nodes::address).collect(), Options::default())?;
+    sleep_until(START).await;
+    let watcher = tokio::spawn(watcher(&shared)?.run(shared.over.subscribe()));
+    let contract = (shared.scenario.extra == Extra::Contract).then(|| start_contract(&shared)).transpose()?;
+    let load = tokio::task::spawn_local({
+        let shared = Rc::clone(&shared);
+        let client = client.clone();
+        async move { futures::join!(stubs::run(&shared, &client), limits::run(&shared, &client)) }
+    });
+
+    let mut nemesis = Nemesis::new(&shared.scenario, &shared.recorder, &client);
+    nemesis.run().await;
+    sleep_until(shared.scenario.end).await;
+    nemesis.end_faults();
+    let recovery = await_recovery(&shared, &client).await;
+
+    shared.over.send_replace(true);
+    if let Some(contract) = contract {
+        let result = contract.finish().await;
+        count("runs of the contract load", result.is_some().into());
+        if let Some(failed) = result.filter(|result| result.verdict != Status::Pass) {
+            violation(format!("contract: {}", failed.detail));
+        }
+    }
+    recovery?;
+    let is_idle = || shared.busy_workers.get() == 0 && load.is_finished() && watcher.is_finished();
+    ensure!(wait_for(RECOVERY, is_idle).await, "S6: the clients did not finish");
+
+    if shared.scenario.nodes > 1 {
+        compare_states(&client).await;
+    }
+    check_rest().await?;
+    let (_, duplicates) = watcher.await?.settle(duration(CONVERGENCE)).await;
+    duplicates.into_iter().for_each(|duplicate| violation(format!("G1: {duplicate}")));
+    Ok(())
+}
+
+fn addresses() -> Vec<NodeAddress> {
+    nodes::all().map(|node| NodeAddress { name: node_name(node), address: nodes::address(node) }).collect()
+}
+
+fn start_contract(shared: &Shared) -> Result<Contract> {
+    Contract::start(contract::Settings {
+        nodes: addresses(),
+        certs: None,
+        seed: shared.scenario.seed,
+        coverage: Coverage::new(shared.recorder.clone()),
+        over: shared.over.subscribe(),
+    })
+}
+
+/// Records the nodes' readiness and gossip, as in a local run.
+fn watcher(shared: &Shared) -> Result<Watcher> {
+    let interval = duration(1_000);
+    let caller = Caller::new(Start {
+        endpoints: nodes::all().map(nodes::address).collect(),
+        options: Options { deadline: interval, attempt: interval / 2, retries: 0, ..Options::default() },
+        tls: None,
+        recorder: shared.recorder.clone(),
+        process: WATCHER,
+        step: 1,
+        lease: interval,
+        seed: shared.scenario.seed,
+        rate: 1.0,
+        duplicates: Duplicates::default(),
+    })?;
+    Ok(Watcher::new(caller, addresses(), interval))
+}
+
+async fn await_recovery(shared: &Shared, client: &Client) -> Result<()> {
+    members::grow(client, RECOVERY).await;
+    let are_ready = wait_for(RECOVERY, || nodes::all().all(nodes::is_ready)).await;
+    let are_voters = are_ready && members::await_voters(client, RECOVERY).await;
+    shared.recorder.nemesis(HEAL, Value::Nil, None);
+    ensure!(are_ready, "S6: a node is not ready after the faults");
+    ensure!(are_voters, "S6: after the faults, a node is not a voter at its address");
+    pool::await_recovery(shared).await;
+    Ok(())
+}
+
+async fn compare_states(client: &Client) {
+    match client.compare_states().await {
+        Ok(comparison) if comparison.agreement() == Agreement::Equal => {}
+        Ok(comparison) => violation(format!("digest: {comparison}")),
+        Err(error) => violation(format!("digest: cannot compare the nodes: {error}")),
+    }
+}
+
+/// Applies the rules of the quiet phase.
+async fn check_rest() -> Result<()> {
+    let sample = |node| {
+        let metrics = nodes::with(node, |node| node.metrics());
+        format!("{metrics}{} {}\n", quiet::OPEN_FILES, sockets::open_count(Host::Node(node)))
+    };
+    let names: Vec<String> = nodes::all().map(node_name).collect();
+    let mut found = Vec::new();
+    for _ in 0..quiet::TRIES {
+        let before: Vec<String> = nodes::all().map(sample).collect();
+        tokio::time::sleep(quiet::INTERVAL).await;
+        let after: Vec<String> = nodes::all().map(sample).collect();
+        let samples = |node: usize| Samples { node: &names[node], before: &before[node], after: &after[node] };
+        found = quiet::violations(&Vec::from_iter(nodes::all().map(samples)), IDLE_CLIENTS)?;
+        if found.is_empty() {
+            break;
+        }
+    }
+    found.into_iter().for_each(|broken| violation(format!("quiet: {broken}")));
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! A seed's summary, its trace and its report.
+
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use gossip_check::history;
+use gossip_check::judge::Doubt;
+use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
+use gossip_harness::result::{self, RunResult};
+use gossip_harness::schedule::node_name;
+use gossip_harness::store::Folder;
+use serde::{Deserialize, Serialize};
+
+use crate::record::Record;
+use crate::run::Outcome;
+use crate::world::findings::Coverage;
+use crate::world::hosts::WORKERS;
+use crate::world::time::{Millis, nanos};
+
+pub(crate) const VIOLATION: u8 = 1;
+pub(crate) const UNKNOWN: u8 = 2;
+
+/// The contract load's values have up to megabytes.
+const LONGEST_LINE: usize = 1_000;
+
+/// The result of a seed, as its process reports it to a sweep.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Summary {
+    /// The first violation of each rule.
+    pub(crate) violations: Vec<String>,
+    pub(crate) unexplained: Vec<String>,
+    pub(crate) coverage: Coverage,
+}
+
+impl Summary {
+    pub(crate) fn of(outcome: &Outcome) -> Self {
+        let verdict = &outcome.verdict;
+        let of_history = verdict.violations().map(|(rule, violation)| format!("{rule}: {}", violation.message));
+        let mut violations: Vec<String> = verdict.diagnostics.system.iter().cloned().chain(of_history).collect();
+        let mut rules = std::collections::BTreeSet::new();
+        violations.retain(|violation| rules.insert(violation.split(':').next().map(str::to_owned)));
+        Summary { violations, unexplained: verdict.doubts(Doubt::Unexplained), coverage: outcome.coverage.clone() }
+    }
+
+    /// One seed may have too little evidence. A sweep checks the coverage of all seeds together.
+    pub(crate) fn exit_code(&self) -> u8 {
+        match (self.violations.is_empty(), self.unexplained.is_empty()) {
+            (false, _) => VIOLATION,
+            (true, false) => UNKNOWN,
+            (true, true) => 0,
+        }
+    }
+
+    /// The findings, followed by the command that repeats them.
+    pub(crate) fn describe(&self, command: &str) -> String {
+        let violations = self.violations.iter().map(|violation| format!("VIOLATION {violation}\n"));
+        let unexplained = self.unexplained.iter().map(|finding| format!("UNKNOWN {finding}\n"));
+        violations.chain(unexplained).chain([format!("  {command}\n")]).collect()
+    }
+}
+
+/// Every fault, log line, log entry, call, guard and watch, in the order of their start.
+pub(crate) fn trace(outcome: &Outcome) -> String {
+    fn events<T: Debug>(items: &[T], start: fn(&T) -> Millis) -> impl Iterator<Item = (Millis, String)> {
+        items.iter().map(move |item| (start(item), format!("{item:?}")))
+    }
+    let Outcome { seed, nodes, extra, evidence, traffic, .. } = outcome;
+    let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches } = &evidence.record;
+    let mut lines = vec![(0, format!("seed {seed}: {nodes} nodes, {extra:?}"))];
+    for step in outcome.history.iter().filter(|op| !op.is_client()) {
+        let error = step.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
+        lines.push(((step.time / nanos(1)) as Millis, format!("Fault {} {}{error}", step.f, step.value)));
+    }
+    lines.extend(outcome.logs.iter().map(|line| (line.at, format!("{} {}", node_name(line.node), line.text))));
+    lines.extend(evidence.log.entries.iter().map(|(index, entry)| (entry.at, format!("{index}: {entry:?}"))));
+    lines.extend(events(calls, |call| call.from));
+    lines.extend(events(holds, |hold| hold.from));
+    lines.extend(events(watches, |watch| watch.from));
+    lines.extend(events(lock_calls, |call| call.from));
+    lines.extend(events(stub_writes, |write| write.from));
+    lines.extend(events(stub_watches, |watch| watch.from));
+    lines.push((evidence.end, format!("the hash of all packets is {traffic:016x}")));
+    lines.sort_by_key(|(at, _)| *at);
+    lines.iter().map(|(at, line)| format!("{at:>6} {line:.LONGEST_LINE$}\n")).collect()
+}
+
+/// Writes the files of a local run into a new folder below `store`, and returns that folder.
+pub(crate) fn write(outcome: &Outcome, command: &str, store: &Path) -> Result<PathBuf> {
+    let Outcome { verdict, history: ops, schedule, .. } = outcome;
+    let folder = Folder::create(store, "simulation")?;
+    let info = RunInfo {
+        title: "SIMULATION REPORT".into(),
+        tier: Some("simulation (the real server and client, in virtual time)".into()),
+        workload: "simulation".into(),
+        nemesis: schedule.nemesis().name().into(),
+        nodes: (0..outcome.nodes).map(node_name).collect(),
+        duration_s: outcome.evidence.end as f64 / 1e3,
+        concurrency: WORKERS,
+        seed: outcome.seed,
+        schedule_digest: schedule.digest(""),
+        repro: command.into(),
+        build: Some(gossip_worker::build()),
+        folder: Some(folder.path().display().to_string()),
+        stored: true,
+    };
+    let logs: Vec<NodeLog> = (0..outcome.nodes).map(|node| node_log(outcome, node)).collect();
+    for NodeLog { node, lines } in &logs {
+        folder.write(&format!("{node}.log"), &lines.iter().map(|(_, line)| format!("{line}\n")).collect::<String>())?;
+    }
+    let mut edn = Vec::new();
+    history::write(&mut edn, ops)?;
+    folder.write("history.edn", &String::from_utf8(edn)?)?;
+    folder.write("schedule.edn", &schedule.to_edn())?;
+    folder.write("trace.txt", &trace(outcome))?;
+    folder.write("report.txt", &text(&info, verdict, ops))?;
+    folder.write("report.html", &html(&info, verdict, ops, &logs))?;
+    folder.write("results.edn", &results_edn(&info, verdict))?;
+    folder.write(result::FILE, &RunResult::new(&info, verdict, ops).to_json()?)?;
+    Ok(folder.path().to_owned())
+}
+
+fn node_log(outcome: &Outcome, node: usize) -> NodeLog {
+    let own = outcome.logs.iter().filter(|line| line.node == node);
+    let lines = own.map(|line| (nanos(line.at), format!("{:.3} {}", line.at as f64 / 1e3, line.text)));
+    NodeLog { node: node_name(node), lines: lines.collect() }
+}

@@ -1,0 +1,143 @@
+//! Chooses a seed's cluster, load and faults.
+
+use clap::{CommandFactory, FromArgMatches};
+use gossip_harness::cluster::Tuning;
+use gossip_harness::rng::Stream;
+use gossip_harness::schedule::{Action, LinkFault, Nemesis, Planner, Schedule, Shape, node_name};
+use gossip_worker::config::{Cli, Settings};
+
+use crate::inputs::Inputs;
+use crate::world::hosts::WORKERS;
+use crate::world::nodes::{self, FIRST_PORT, Membership};
+use crate::world::time::Millis;
+
+/// When the load and the schedule begin. The cluster has formed by then.
+pub(crate) const START: Millis = 1_500;
+const PLANNED_LENGTH: Millis = 20_000;
+/// How long the load continues after the last step of a stored schedule.
+const AFTER_LAST_STEP: Millis = 4_000;
+/// The size of each memory budget with [`Extra::Floods`].
+pub(crate) const SMALL_BUDGET: u32 = 256 << 10;
+
+/// No real folder can have this path, so code that bypasses the simulated disk fails.
+const DATA: &str = "/dev/null/data";
+
+/// The part of a seed that runs beside the workers. These exclude each other, because the contract load's model knows
+/// neither addresses that change nor the limits of a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extra {
+    Contract,
+    /// The workers also share a pool, whose items fail on one of them.
+    Pool,
+    /// One node gets a new address at each restart.
+    Moves,
+    /// A minority of the nodes, or all of them, run low on disk space.
+    LowDisk,
+    /// Clients exhaust the memory for requests, and the connections.
+    Floods,
+}
+
+#[derive(Debug)]
+pub(crate) struct Scenario {
+    pub(crate) seed: u64,
+    pub(crate) nodes: usize,
+    pub(crate) schedule: Schedule,
+    /// A planned schedule also gets the variants of faults that no step can name.
+    pub(crate) is_planned: bool,
+    /// No new work starts after this time.
+    pub(crate) end: Millis,
+    pub(crate) extra: Extra,
+    snapshot_entries: u64,
+    mutant: Option<String>,
+}
+
+impl Scenario {
+    pub(crate) fn new(seed: u64, inputs: &Inputs) -> Self {
+        use Extra::{Contract, Floods, LowDisk, Moves, Pool};
+        let mut random = Stream::new(seed, "scenario");
+        let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 3, 3, 3, 5]));
+        let is_planned = inputs.schedule.is_none();
+        let extras = if is_planned { &[Contract, Contract, Pool, Moves, LowDisk, Floods][..] } else { &[Contract, Contract, Pool] };
+        let extra = *random.pick(extras);
+        let schedule = inputs.schedule.clone().unwrap_or_else(|| plan(seed, nodes, extra, &mut random));
+        let last_step = schedule.steps.last().map_or(0, |step| step.at_ms);
+        let length = if is_planned { PLANNED_LENGTH } else { PLANNED_LENGTH.max(last_step + AFTER_LAST_STEP) };
+        let snapshot_entries = *random.pick(&[16, 60, 200, 50_000]);
+        let mutant = inputs.mutant.clone();
+        Scenario { seed, nodes, schedule, is_planned, end: START + length, extra, snapshot_entries, mutant }
+    }
+
+    /// The settings with which a node starts now.
+    pub(crate) fn settings(&self, node: usize) -> Settings {
+        let port = nodes::with(node, |node| node.port);
+        let has_rejoined = nodes::with(node, |node| node.membership == Membership::Rejoined);
+        let mut flags = vec![
+            "gossip-worker".to_owned(),
+            format!("--id={}", node_name(node)),
+            format!("--listen=0.0.0.0:{port}"),
+            format!("--data={DATA}"),
+            "--memory-mib=1024".into(),
+            "--threads=1".into(),
+            "--unsafe-testing".into(),
+            format!("--tuning={}", Tuning::draw(self.seed).variable),
+        ];
+        if has_rejoined {
+            let others: Vec<String> = nodes::all().filter(|other| *other != node).map(nodes::address).collect();
+            flags.push(format!("--join={}", others.join(",")));
+        } else {
+            let founders: Vec<String> = nodes::all().map(node_name).map(|name| format!("{name}={name}:{FIRST_PORT}")).collect();
+            flags.push(format!("--peers={}", founders.join(",")));
+        }
+        if has_rejoined || port != FIRST_PORT {
+            flags.push(format!("--advertise={}", nodes::address(node)));
+        }
+        flags.extend(self.mutant.iter().map(|mutant| format!("--mutant={mutant}")));
+        let mut settings = parse(flags);
+        // The flags allow no values that are this small.
+        settings.group.snapshot_entries = self.snapshot_entries;
+        settings.group.keep_entries = settings.group.keep_entries.min(self.snapshot_entries / 2);
+        if self.extra == Extra::Floods {
+            settings.in_flight_bytes = SMALL_BUDGET;
+        }
+        settings
+    }
+}
+
+/// Ignores the environment, which must not affect a seed.
+fn parse(flags: Vec<String>) -> Settings {
+    let matches = Cli::command().mut_args(|flag| flag.env(None)).get_matches_from(flags);
+    let command = Cli::from_arg_matches(&matches).expect("the flags were parsed");
+    command.node.settings().expect("the simulation's flags are valid")
+}
+
+fn plan(seed: u64, nodes: usize, extra: Extra, random: &mut Stream) -> Schedule {
+    let fits = |nemesis: &Nemesis| *nemesis != Nemesis::None && nemesis.min_nodes() <= nodes;
+    let mut choices: Vec<Nemesis> = Nemesis::matrix().filter(fits).collect();
+    // Only a power loss shows a missing sync.
+    choices.push(Nemesis::PowerLoss);
+    let first = match extra {
+        Extra::Moves => Nemesis::KillRandomNode,
+        Extra::Floods => Nemesis::FlakyLinks,
+        _ => *random.pick(&choices),
+    };
+    let mut parts = vec![first, *random.pick(&choices)];
+    // Fault points cannot overlap with other faults.
+    if parts.contains(&Nemesis::FaultPoints) {
+        parts = vec![Nemesis::FaultPoints];
+    }
+    let planner = Planner {
+        version: Planner::NEWEST,
+        interval_ms: *random.pick(&[None, None, Some(400), Some(1_500)]),
+        overlap: random.chance(50),
+        ..Planner::default()
+    };
+    let shape = Shape { nodes, workers: WORKERS, time_limit_ms: PLANNED_LENGTH, lease_ms: *random.pick(&[1_500, 3_000]) };
+    let mut schedule = planner.build(Nemesis::turns(&parts), seed, shape);
+    for step in &mut schedule.steps {
+        // The latency also jumps by more than an election timeout.
+        if let Action::StartPartition(_, LinkFault::Delay { millis }) = &mut step.action {
+            *millis *= random.between(1, 3);
+        }
+    }
+    schedule
+}

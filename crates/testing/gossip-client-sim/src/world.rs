@@ -1,0 +1,15 @@
+//! The simulated machines, their clocks and disks, and the network between them.
+//!
+//! Their state belongs to the thread that runs the seed, because the hooks in the product take no context.
+
+pub(crate) mod findings;
+pub(crate) mod hosts;
+pub(crate) mod libc;
+pub(crate) mod log;
+pub(crate) mod network;
+pub(crate) mod nodes;
+pub(crate) mod outages;
+pub(crate) mod random;
+pub(crate) mod sockets;
+pub(crate) mod telemetry;
+pub(crate) mod time;

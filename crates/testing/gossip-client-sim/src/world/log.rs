@@ -1,0 +1,75 @@
+//! Records the entries that the nodes apply, and the requests that reach them.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use gossip_core::coordination::{Answer, Command, Rejection, Stamp};
+use gossip_proto::errors::ErrorDetail;
+use tonic::Status;
+
+use super::time::{Millis, now};
+
+pub(crate) type Outcome = Result<Answer, Rejection>;
+
+thread_local! {
+    pub(crate) static LOG: RefCell<Log> = RefCell::default();
+}
+
+/// An applied log entry.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// When the first node applied it.
+    pub(crate) at: Millis,
+    pub(crate) stamp: Stamp,
+    pub(crate) command: Command,
+    pub(crate) outcome: Outcome,
+    /// Whether it changed the state. A rejection or a retry does not.
+    pub(crate) took_effect: bool,
+}
+
+/// The requests with one op id that reached a node.
+#[derive(Debug)]
+pub(crate) struct Attempts {
+    pub(crate) command: Command,
+    pub(crate) received: Vec<Millis>,
+    /// When a node sent a definite error.
+    pub(crate) rejected: Vec<Millis>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Log {
+    pub(crate) entries: BTreeMap<u64, Entry>,
+    pub(crate) attempts: BTreeMap<u128, Attempts>,
+    /// Describes the first entry that two nodes applied differently.
+    pub(crate) difference: Option<String>,
+}
+
+pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome: &Outcome, effect: u64) {
+    LOG.with_borrow_mut(|log| {
+        let took_effect = effect == index;
+        let entry = || Entry { at: now(), stamp, command: command.clone(), outcome: outcome.clone(), took_effect };
+        let first = log.entries.entry(index).or_insert_with(entry);
+        if first.command.op_id != command.op_id || first.stamp != stamp {
+            log.difference.get_or_insert_with(|| format!("S8: the committed entry {index} was replaced"));
+        } else if first.outcome != *outcome {
+            let describe = || format!("replicas: entry {index} gave both {:?} and {outcome:?}", first.outcome);
+            log.difference.get_or_insert_with(describe);
+        }
+    });
+}
+
+pub(super) fn record_request(command: &Command) {
+    let first = || Attempts { command: command.clone(), received: Vec::new(), rejected: Vec::new() };
+    LOG.with_borrow_mut(|log| log.attempts.entry(command.op_id.0).or_insert_with(first).received.push(now()));
+}
+
+pub(super) fn record_error(op_id: &str, error: &Status) {
+    LOG.with_borrow_mut(|log| {
+        if let Ok(op_id) = u128::from_str_radix(op_id, 16)
+            && let Some(attempts) = log.attempts.get_mut(&op_id)
+            && ErrorDetail::from_status(error).definite
+        {
+            attempts.rejected.push(now());
+        }
+    });
+}

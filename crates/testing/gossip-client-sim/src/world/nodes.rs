@@ -1,0 +1,266 @@
+//! Runs `gossip_worker::node::run` on each simulated machine.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::future::BoxFuture;
+use gossip_client::OpId;
+use gossip_core::coordination::Command;
+use gossip_harness::schedule::node_name;
+use gossip_sim::fs::SimFs;
+use gossip_storage::backend::Backend;
+use gossip_tls::tcp::{Pending, TcpStream};
+use gossip_worker::config::Settings;
+use gossip_worker::{Listener, Machine};
+use tokio::sync::Notify;
+use tonic::Status;
+use tonic::transport::Uri;
+use turmoil::Sim;
+
+use super::findings::violation;
+use super::hosts::{self, Host};
+use super::random::{bits, within};
+use super::time::{Millis, NodeClock, is_paused, now, sleep, wait_for};
+use super::{log, sockets};
+
+pub(crate) const FIRST_PORT: u16 = 7000;
+pub(crate) const FILE_LIMIT: usize = 192;
+const AMPLE_SPACE: u64 = 10 << 30;
+/// Too little for new data, but enough for the log and for snapshots.
+const LOW_SPACE: u64 = 50 << 20;
+const LONGEST_USUAL_SYNC: Millis = 6;
+
+thread_local! {
+    static NODES: RefCell<Vec<Node>> = RefCell::default();
+}
+
+/// The progress of a node's replacement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Membership {
+    #[default]
+    Founder,
+    Leaving,
+    Removed,
+    Rejoined,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Node {
+    pub(crate) disk: SimFs,
+    pub(crate) port: u16,
+    pub(crate) membership: Membership,
+    /// The op id of its removal or addition, until that has succeeded.
+    pub(crate) pending_change: Option<OpId>,
+    pub(crate) process: Option<Process>,
+    pub(crate) sync_delay: Millis,
+    /// When the last delayed sync ends.
+    pub(crate) slow_until: Millis,
+    pub(crate) is_low_on_space: bool,
+    /// The process was started or stopped, and turmoil has not yet followed.
+    has_changed: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Process {
+    id: u64,
+    /// A fault may make it log errors and exit.
+    pub(crate) may_fail: bool,
+    is_terminated: bool,
+    signal: Arc<Notify>,
+    /// The bits of each gauge, by its name and labels.
+    pub(super) gauges: BTreeMap<String, Arc<AtomicU64>>,
+}
+
+impl Node {
+    pub(crate) fn is_member(&self) -> bool {
+        matches!(self.membership, Membership::Founder | Membership::Rejoined)
+    }
+
+    pub(crate) fn set_low_on_space(&mut self, is_low: bool) {
+        self.is_low_on_space = is_low;
+        self.disk.set_free_bytes(if is_low { LOW_SPACE } else { AMPLE_SPACE });
+    }
+
+    pub(crate) fn replace_disk(&mut self) {
+        self.disk = SimFs::seeded(bits() as u32);
+        self.set_low_on_space(self.is_low_on_space);
+    }
+
+    pub(crate) fn start(&mut self) {
+        self.process = Some(Process { id: (now() + 1) << 20 | bits() >> 44, ..Process::default() });
+        self.has_changed = true;
+    }
+
+    /// `None` while the destructors of the previous process may still run.
+    pub(super) fn running_process(&mut self) -> Option<&mut Process> {
+        self.process.as_mut().filter(|_| !self.has_changed)
+    }
+
+    pub(crate) fn expect_failure(&mut self) {
+        if let Some(process) = &mut self.process {
+            process.may_fail = true;
+        }
+    }
+
+    /// Sends SIGTERM.
+    pub(crate) fn terminate(&mut self) {
+        if let Some(process) = &mut self.process {
+            process.is_terminated = true;
+            process.signal.notify_one();
+        }
+    }
+
+    /// Zero while the node is down.
+    pub(crate) fn gauge(&self, name: &str) -> f64 {
+        let bits = self.process.as_ref().and_then(|process| process.gauges.get(name));
+        bits.map_or(0.0, |bits| f64::from_bits(bits.load(Ordering::Relaxed)))
+    }
+
+    /// The gauges in Prometheus's text format.
+    pub(crate) fn metrics(&self) -> String {
+        let names = self.process.iter().flat_map(|process| process.gauges.keys());
+        names.map(|name| format!("{name} {}\n", self.gauge(name))).collect()
+    }
+}
+
+pub(crate) fn all() -> std::ops::Range<usize> {
+    0..NODES.with_borrow(Vec::len)
+}
+
+pub(crate) fn with<T>(node: usize, work: impl FnOnce(&mut Node) -> T) -> T {
+    NODES.with_borrow_mut(|nodes| work(&mut nodes[node]))
+}
+
+pub(crate) fn address(node: usize) -> String {
+    format!("{}:{}", node_name(node), with(node, |node| node.port))
+}
+
+pub(crate) fn is_up(node: usize) -> bool {
+    with(node, |node| node.process.is_some())
+}
+
+pub(crate) fn is_ready(node: usize) -> bool {
+    !is_paused(node) && with(node, |node| node.gauge("gossip_ready") == 1.0)
+}
+
+/// The ready leader with the highest term.
+pub(crate) fn leader() -> Option<usize> {
+    let leads = |node: &usize| is_ready(*node) && with(*node, |node| node.gauge("gossip_raft_is_leader") == 1.0);
+    all().filter(leads).max_by_key(|node| with(*node, |node| node.gauge("gossip_raft_term") as u64))
+}
+
+/// Ends a node's process at once.
+pub(crate) fn kill(node: usize) {
+    NodeClock::with(node, |clock| clock.set_paused(false));
+    with(node, |node| {
+        node.process = None;
+        node.has_changed = true;
+        // The destructors of the process must not reach the disk.
+        node.disk = node.disk.copy();
+        node.disk.clear_failures();
+    });
+}
+
+/// Adds the nodes to the simulation, and starts them.
+pub(crate) fn install<'a>(sim: &mut Sim<'a>, count: usize, settings: &'a dyn Fn(usize) -> Settings) {
+    gossip_worker::MACHINE.get_or_init(|| &CurrentMachine);
+    gossip_tls::tcp::CONNECT.get_or_init(|| connect);
+    gossip_core::coordination::OBSERVER.get_or_init(|| log::record_entry);
+    NODES.set((0..count).map(|_| Node { port: FIRST_PORT, ..Node::default() }).collect());
+    for node in all() {
+        sim.host(node_name(node), move || run_process(node, is_up(node).then(|| settings(node))));
+        with(node, Node::replace_disk);
+        with(node, Node::start);
+    }
+}
+
+/// Replaces the runtime of each node that was started or stopped.
+pub(crate) fn step(sim: &mut Sim<'_>) {
+    for node in all().filter(|node| with(*node, |node| node.has_changed)) {
+        sim.bounce(node_name(node));
+        with(node, |node| node.has_changed = false);
+    }
+}
+
+/// The host keeps running without a process, so that it refuses connections.
+async fn run_process(node: usize, settings: Option<Settings>) -> turmoil::Result {
+    Host::Node(node).boot();
+    if let Some(settings) = settings {
+        let outcome = gossip_worker::node::run(settings, &mut |_| {}).await;
+        tracing::info!(?outcome, "the process has ended");
+        let is_expected = with(node, |node| {
+            let was_asked = |process: &Process| process.is_terminated || !node.is_member();
+            node.process.as_ref().is_none_or(|process| process.may_fail || (outcome.is_ok() && was_asked(process)))
+        });
+        if !is_expected {
+            violation(format!("node: {} exited at {} ms: {outcome:?}", node_name(node), now()));
+        }
+        kill(node);
+    }
+    std::future::pending().await
+}
+
+/// The operator always knows a node's port. The others must learn of a move from the cluster.
+fn connect(to: Uri) -> Pending<'static, TcpStream> {
+    let host = to.host().unwrap_or_default().to_owned();
+    let is_operator = matches!(hosts::current(), Some((Host::Operator, _)));
+    let known = all().find(|node| is_operator && node_name(*node) == host);
+    let port = known.map(|node| with(node, |node| node.port)).or(to.port_u16());
+    Box::pin(sockets::connect(host, port.unwrap_or_default()))
+}
+
+struct CurrentMachine;
+
+fn current() -> usize {
+    hosts::current_node().expect("a node is running")
+}
+
+impl Machine for CurrentMachine {
+    fn process_id(&self) -> u64 {
+        with(current(), |node| node.process.as_ref().map_or(0, |process| process.id))
+    }
+
+    fn file_limit(&self) -> usize {
+        FILE_LIMIT
+    }
+
+    fn file_system(&self) -> Arc<dyn Backend> {
+        Arc::new(with(current(), |node| node.disk.clone()))
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        with(current(), |node| node.disk.stored_bytes())
+    }
+
+    fn sync(&self) -> BoxFuture<'static, ()> {
+        let node = current();
+        let delay = with(node, |node| {
+            node.slow_until = node.slow_until.max(now() + node.sync_delay);
+            node.sync_delay
+        });
+        Box::pin(async move {
+            sleep(delay + within(1, LONGEST_USUAL_SYNC)).await;
+            wait_for(Millis::MAX, || !is_paused(node)).await;
+        })
+    }
+
+    fn listen(&self, address: SocketAddr) -> Pending<'static, Box<dyn Listener>> {
+        Box::pin(sockets::listen(address))
+    }
+
+    fn shutdown_requested(&self) -> BoxFuture<'static, ()> {
+        let signal = with(current(), |node| node.process.as_ref().map(|process| Arc::clone(&process.signal)));
+        Box::pin(async move { signal.unwrap_or_default().notified().await })
+    }
+
+    fn record_request(&self, command: &Command) {
+        log::record_request(command);
+    }
+
+    fn record_error(&self, op_id: &str, error: &Status) {
+        log::record_error(op_id, error);
+    }
+}
