@@ -2,6 +2,7 @@
 
 pub mod atomic_file;
 pub mod backup;
+pub mod condition;
 pub mod data_folder;
 pub mod format;
 pub mod job;

@@ -106,8 +106,10 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
         Command::Status => {
             let client = client()?;
             let nodes = call::statuses(&client).await;
-            let view = match show::leader(&nodes) {
-                Some((endpoint, _)) => client.pinned(endpoint).view().await.ok(),
+            let first = nodes.iter().find(|(_, status)| status.as_ref().is_ok_and(|status| !status.loading));
+            let leader = show::leader(&nodes).map(|(endpoint, _)| endpoint);
+            let view = match leader.or(first.map(|(endpoint, _)| endpoint.as_str())) {
+                Some(endpoint) => client.pinned(endpoint).view().await.ok(),
                 None => None,
             };
             print(out, &global, &show::statuses(&nodes, view.as_ref()))?;

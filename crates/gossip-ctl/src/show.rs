@@ -5,6 +5,7 @@ use std::time::Duration;
 use gossip_client::{
     Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, ShardInfo, ShardProgress, Tenant,
 };
+use gossip_common::condition;
 use serde_json::{Map, Value, json};
 
 use super::parse::{readable_key, show_key, show_range};
@@ -58,7 +59,7 @@ pub(super) fn done(text: String, json: Value) -> Report {
     Report { json, text }
 }
 
-/// `view` is the leader's view of the members.
+/// `view` is the leader's view of the members, or another node's if no leader responded.
 pub(super) fn statuses(
     nodes: &[(String, Result<NodeStatus, gossip_client::Error>)],
     view: Option<&ClusterView>,
@@ -102,14 +103,18 @@ pub(super) fn statuses(
         }
     };
     let json = nodes.iter().map(|(endpoint, status)| match status {
-        Ok(status) => status_json(endpoint, status),
+        Ok(status) => status_json(endpoint, status, view),
         Err(error) => no_response_json(endpoint, error),
     });
     let rows: Vec<_> = nodes.iter().map(row).collect();
-    let majority = majority::majority(nodes, view);
+    let majority = majority::majority(nodes, view.filter(|_| leader(nodes).is_some()));
+    let warnings = view.map(members::warnings).unwrap_or_default();
+    let mut lines = vec![table(&HEAD, &rows)];
+    lines.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+    lines.push(majority.text);
     Report {
-        json: json!({ "nodes": json.collect::<Vec<_>>(), "majority": majority.json }),
-        text: format!("{}\n{}", table(&HEAD, &rows), majority.text),
+        json: json!({ "nodes": json.collect::<Vec<_>>(), "majority": majority.json, "warnings": warnings }),
+        text: lines.join("\n"),
     }
 }
 
@@ -126,7 +131,9 @@ fn no_response_json(endpoint: &str, error: &gossip_client::Error) -> Value {
     json!({ "endpoint": endpoint, "error": details })
 }
 
-fn status_json(endpoint: &str, status: &NodeStatus) -> Value {
+fn status_json(endpoint: &str, status: &NodeStatus, view: Option<&ClusterView>) -> Value {
+    let member = view.and_then(|view| view.members.iter().find(|member| member.node_id == status.node_id));
+    let fact = |key: &str| member?.facts.get(key);
     json!({
         "endpoint": endpoint, "node": status.node, "node_id": status.node_id, "cluster_id": status.cluster_id,
         "role": role(status.role()), "ready": status.ready, "loading": status.loading, "term": status.term, "leader": status.leader,
@@ -135,6 +142,8 @@ fn status_json(endpoint: &str, status: &NodeStatus) -> Value {
         "lease_clock_ms": status.lease_clock_ms, "in_flight": status.in_flight, "waiters": status.waiters,
         "build": status.build, "uptime_ms": status.uptime_ms, "store_bytes": status.store_bytes,
         "level": status.level, "levels": status.levels, "certificate_expires_s": status.certificate_expires_s,
+        "disk_free_bytes": fact(condition::DISK_FREE).and_then(|bytes| bytes.parse::<u64>().ok()),
+        "disk_low": fact(condition::DISK_LOW).map(|is_low| is_low == "true"),
     })
 }
 

@@ -157,7 +157,7 @@ pub struct NodeArgs {
     /// The size of each memory budget: arriving requests, mutations and reads. At most a sixteenth of the memory
     #[arg(long, env = "GOSSIP_IN_FLIGHT_MIB", default_value_t = IN_FLIGHT_MIB, value_parser = clap::value_parser!(u32).range(16..=2_047))]
     pub in_flight_mib: u32,
-    /// The memory that this node may use. The default byte quota follows the smallest node's [default: the limit of the
+    /// The memory that this node may use. The default byte quota fits a majority of nodes [default: the limit of the
     /// machine or the cgroup]
     #[arg(long, env = "GOSSIP_MEMORY_MIB", value_parser = clap::value_parser!(u64).range(128..=1 << 30))]
     pub memory_mib: Option<u64>,

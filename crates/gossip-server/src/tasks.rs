@@ -2,6 +2,6 @@
 
 pub(crate) mod disk_space;
 pub mod gauges;
-pub(crate) mod keyless_leader;
 pub mod moves;
 pub(crate) mod ticks;
+pub(crate) mod unready_leader;

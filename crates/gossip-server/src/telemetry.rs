@@ -170,6 +170,8 @@ fn describe() {
             "1 while this source cannot be reloaded or fetched, and its previous version is in use.",
         ),
         ("gossip_op_log_entries", "Responses stored so that retried requests are idempotent."),
+        ("gossip_disk_free_bytes", "The free space on the data folder's file system."),
+        ("gossip_disk_needed_bytes", "With less free space than this, the node is low on disk space."),
         ("gossip_store_bytes", "The size of the data folder."),
     ] {
         describe_gauge!(name, help);

@@ -200,8 +200,8 @@ pub enum Op {
         #[serde(skip)]
         waited_ms: u64,
     },
-    /// A tick while a node is low on disk space. No data can be added until the next [`Op::Tick`]. Requires cluster
-    /// level 4.
+    /// A tick while the cluster is low on disk space. No data can be added until the next [`Op::Tick`]. Requires
+    /// cluster level 4.
     #[strum(serialize = "tick")]
     LowDiskTick {
         /// The cluster's default byte quota, or 0 for none.

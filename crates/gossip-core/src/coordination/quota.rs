@@ -147,7 +147,7 @@ impl State {
     /// Checks a request that adds `bytes` before it enters the log, where it would take disk space even if it fails.
     ///
     /// # Errors
-    /// A node is low on disk space, and the request is not a retry.
+    /// The cluster is low on disk space, and the request is not a retry.
     pub fn check_disks(&self, tenant: &TenantId, run: &RunId, op_id: OpId, bytes: u64) -> Result<(), Rejection> {
         let is_retry = self.run(tenant, run).is_ok_and(|run| {
             run.log.contains(op_id) || run.pool.as_ref().is_some_and(|pool| pool.changes.contains(op_id))

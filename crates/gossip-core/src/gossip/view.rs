@@ -1,6 +1,7 @@
 //! A node's view of its cluster.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use super::keys::{LEADER, LeaderHint};
 use crate::gossip::membership::{MemberState, NodeId, Status};
@@ -21,12 +22,19 @@ pub struct MemberView {
     pub facts: BTreeMap<String, String>,
 }
 
+impl MemberView {
+    /// The parsed value of a metadata entry. `None` if it is missing or invalid.
+    pub fn fact<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.facts.get(key)?.parse().ok()
+    }
+}
+
 impl View {
     /// The leader with the highest term, at least `least_term`, that any live node reports. Suspected leaders are
     /// skipped, because a crashed node is suspected long before it is declared dead. The result is only a hint.
     pub fn leader(&self, least_term: u64) -> Option<LeaderHint> {
         let live = self.members.values().filter(|member| member.state.status.is_live());
-        let hints = live.filter_map(|member| member.facts.get(LEADER)?.parse::<LeaderHint>().ok());
+        let hints = live.filter_map(|member| member.fact::<LeaderHint>(LEADER));
         hints.filter(|hint| hint.term >= least_term && self.is_alive(hint.leader)).max()
     }
 

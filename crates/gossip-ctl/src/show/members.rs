@@ -1,6 +1,7 @@
 //! The cluster as each node sees it.
 
 use gossip_client::{ClusterView, Error, Health, Member};
+use gossip_common::condition;
 use serde_json::{Value, json};
 
 use super::{Report, no_response_json, or_dash, table};
@@ -33,6 +34,17 @@ pub(crate) fn views(views: &[(String, Result<ClusterView, Error>)]) -> Report {
     });
     let json = json!({ "views": json.collect::<Vec<_>>() });
     Report { json, text: text.collect::<Vec<_>>().join("\n\n") }
+}
+
+/// One sentence for each problem that a member reports.
+pub(super) fn warnings(view: &ClusterView) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for member in &view.members {
+        for warning in condition::warnings(|key| member.facts.get(key)) {
+            sentences.push(format!("{} {}", member.node, warning.text));
+        }
+    }
+    sentences
 }
 
 /// Lists the members first, then other known nodes.

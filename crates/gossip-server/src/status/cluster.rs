@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gossip_common::condition::{self, Warning};
 use gossip_core::consensus::{Member, Status};
 use gossip_core::gossip::keys::{APPLIED, BUILD, ROLE};
 use gossip_core::gossip::membership::Status as Health;
@@ -55,6 +56,7 @@ pub(super) struct MemberRow {
     /// The number of log entries by which this member trails the most advanced one.
     pub(super) lag: Option<u64>,
     pub(super) build: Option<String>,
+    pub(super) warnings: Vec<&'static Warning>,
 }
 
 impl ClusterView {
@@ -74,6 +76,7 @@ impl ClusterView {
                 applied: fact(APPLIED).and_then(|index| index.parse().ok()),
                 lag: None,
                 build: fact(BUILD),
+                warnings: condition::warnings(|key| view?.facts.get(key)),
             }
         };
         let mut members: Vec<MemberRow> = members.nodes.into_iter().map(row).collect();

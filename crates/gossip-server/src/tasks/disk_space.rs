@@ -1,5 +1,6 @@
 //! Tells the other nodes how much disk space this node has, so that the leader can limit new data.
 
+use gossip_common::condition::{DISK_FREE, DISK_LOW};
 use gossip_core::consensus::Config;
 use tokio::sync::watch;
 
@@ -9,8 +10,6 @@ use crate::store::Space;
 
 /// The gossip entry with the size that a node's data folder could reach, in bytes.
 pub(crate) const CAPACITY: &str = "disk";
-/// The gossip entry that says whether a node is low on disk space: `true` or `false`.
-pub(crate) const IS_LOW: &str = "disk-low";
 
 /// The free space that a node needs even with an empty state.
 const LEAST_FREE: u64 = 64 << 20;
@@ -25,12 +24,13 @@ pub(crate) fn fit_log(config: &mut Config, space: Space) {
     config.catch_up_bytes = config.catch_up_bytes.min(largest * 4);
 }
 
-/// Publishes the capacity at once. The returned task keeps both entries current until the node stops.
+/// Publishes the capacity at once. The returned task keeps all entries current until the node stops.
 pub(crate) fn report(core: Handle, gossip: GossipView, mut spaces: watch::Receiver<Space>) -> impl Future<Output = ()> {
-    let mut capacity = steady_capacity(0, spaces.borrow().capacity());
+    let mut capacity = steady_size(0, spaces.borrow().capacity());
     gossip.announce(CAPACITY, capacity.to_string());
     async move {
         let mut was_low = false;
+        let mut free = 0;
         while let Some(page) = core.status().await {
             let space = *spaces.borrow_and_update();
             let needed = needed_free(space, page.totals.bytes);
@@ -40,9 +40,13 @@ pub(crate) fn report(core: Handle, gossip: GossipView, mut spaces: watch::Receiv
                 (true, false) => tracing::info!(free = space.free, "disk space suffices again"),
                 _ => {}
             }
-            capacity = steady_capacity(capacity, space.capacity());
+            capacity = steady_size(capacity, space.capacity());
             gossip.announce(CAPACITY, capacity.to_string());
-            gossip.announce(IS_LOW, is_low.to_string());
+            free = steady_size(free, space.free);
+            gossip.announce(DISK_FREE, free.to_string());
+            gossip.announce(DISK_LOW, is_low.to_string());
+            metrics::gauge!("gossip_disk_free_bytes").set(space.free as f64);
+            metrics::gauge!("gossip_disk_needed_bytes").set(needed as f64);
             if spaces.changed().await.is_err() {
                 return;
             }
@@ -57,7 +61,7 @@ fn needed_free(space: Space, state_bytes: u64) -> u64 {
 }
 
 /// Ignores small changes, because the free space of a shared disk changes all the time.
-fn steady_capacity(published: u64, measured: u64) -> u64 {
+fn steady_size(published: u64, measured: u64) -> u64 {
     if published.abs_diff(measured) <= published / 8 {
         return published;
     }
@@ -71,8 +75,8 @@ mod tests {
 
     #[test]
     fn the_capacity_follows_only_large_changes() {
-        assert_eq!(steady_capacity(0, 300), 288);
-        assert_eq!([260, 320, 200, 600, 0].map(|measured| steady_capacity(288, measured)), [288, 288, 192, 576, 0]);
+        assert_eq!(steady_size(0, 300), 288);
+        assert_eq!([260, 320, 200, 600, 0].map(|measured| steady_size(288, measured)), [288, 288, 192, 576, 0]);
     }
 
     #[test]

@@ -22,8 +22,8 @@ async fn create(client: &Client, run: &str) -> Result<(), Error> {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_full_tenant_is_refused_but_its_holders_and_other_tenants_are_served() {
-    // The smallest node decides.
-    let memory = |name: &str| vec!["--memory-mib".into(), if name == "n2" { "128" } else { "4096" }.into()];
+    // The majority decides.
+    let memory = |name: &str| vec!["--memory-mib".into(), if name != "n2" { "128" } else { "4096" }.into()];
     let mut cluster = Cluster::start_as(3, &["--snapshot-entries", "100"], None, memory).await;
     let client = cluster.client_with_long_attempts();
     until("the default quota", async || quotas(&client).await.cluster_quota == Some(8 << 20)).await;

@@ -49,7 +49,8 @@ fn problems(layout: &Layout<'_>, cluster: &ClusterView, runs: &[&RunReport]) -> 
     let expiry = cluster.certificate.filter(|left| *left < EXPIRY_WARNING);
     let mut of_runs: Vec<_> = runs.iter().flat_map(|run| run.problems().map(move |problem| (*run, problem))).collect();
     of_runs.sort_by_key(|(_, problem)| problem.rank());
-    if absent.is_empty() && expiry.is_none() && of_runs.is_empty() {
+    let has_warnings = cluster.members.iter().any(|row| !row.warnings.is_empty());
+    if absent.is_empty() && !has_warnings && expiry.is_none() && of_runs.is_empty() {
         return html! { @if cluster.status.ready { p.healthy { "All members are up, and no work is stuck or failed." } } };
     }
     html! {
@@ -58,6 +59,14 @@ fn problems(layout: &Layout<'_>, cluster: &ClusterView, runs: &[&RunReport]) -> 
             ul.card.problems {
                 @for row in absent {
                     li { (health(row)) span { "Member " strong { (row.member.name) } " at " (row.member.address) } }
+                }
+                @for row in &cluster.members {
+                    @for warning in &row.warnings {
+                        li {
+                            span.badge.parked { (warning.label) }
+                            span { "Member " strong { (row.member.name) } " " (warning.text) }
+                        }
+                    }
                 }
                 @if let Some(left) = expiry {
                     li {

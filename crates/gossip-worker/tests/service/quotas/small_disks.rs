@@ -10,7 +10,7 @@ use gossip_client::{Agreement, Amounts, Client, Consistency, Error, Options, Rea
 use tokio::task::JoinSet;
 
 use super::quotas;
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, until};
 
 /// The folder for the file systems. It is set inside the namespace.
 const DISKS: &str = "TEST_DISKS";
@@ -165,4 +165,24 @@ async fn on_nearly_full_disks_new_data_is_refused_and_all_else_is_served() {
         until("a snapshot", async || node_client.status().await.unwrap().snapshot_index > 1_000).await;
     }
     until("new data", accepts_data).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn one_nearly_full_disk_is_reported_and_limits_nothing() {
+    let Some((cluster, disks)) = start().await else { return };
+    let client = &cluster.client;
+    fill_disk(&disks.join("n2"));
+    let status = || String::from_utf8(gossipctl(client.endpoints(), &["status"]).stdout).unwrap();
+    until("a warning", async || status().contains("warning: n2 is low on disk space")).await;
+    // The leader reconsiders its limits several times meanwhile.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    create(client, RUN, 100).await.unwrap();
+    assert_eq!(quotas(client).await.cluster_quota, Some(24 << 20));
+
+    fill_disk(&disks.join("n3"));
+    until("a refusal", async || {
+        create(client, &client.op_id().to_string(), 0).await.is_err_and(|error| error.metadata["field"] == "quota.disk")
+    })
+    .await;
 }
