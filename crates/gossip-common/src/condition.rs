@@ -6,6 +6,17 @@ pub const READY: &str = "ready";
 pub const DISK_FREE: &str = "disk-free";
 /// Whether the node is low on disk space.
 pub const DISK_LOW: &str = "disk-low";
+/// The result of comparing the node's state with the others'. It has one of the next four values.
+pub const STATE: &str = "state";
+
+/// There is no result yet.
+pub const UNCHECKED: &str = "unchecked";
+/// A majority of the voters has the same state.
+pub const AGREES: &str = "agrees";
+/// A majority of the voters agrees on another state.
+pub const DIFFERS: &str = "differs";
+/// Another node has a different state, and no majority agrees.
+pub const DISPUTED: &str = "disputed";
 
 /// A condition that needs an operator's attention.
 #[derive(Debug)]
@@ -18,8 +29,11 @@ pub struct Warning {
     pub text: &'static str,
 }
 
-const WARNINGS: &[Warning] =
-    &[Warning { key: DISK_LOW, value: "true", label: "low disk", text: "is low on disk space" }];
+const WARNINGS: &[Warning] = &[
+    Warning { key: DISK_LOW, value: "true", label: "low disk", text: "is low on disk space" },
+    Warning { key: STATE, value: DIFFERS, label: DIFFERS, text: "differs from the majority, and serves no clients" },
+    Warning { key: STATE, value: DISPUTED, label: DISPUTED, text: "differs from another node, and no majority agrees" },
+];
 
 /// The warnings for a node with these gossip entries.
 pub fn warnings<'a>(entry: impl Fn(&str) -> Option<&'a String>) -> Vec<&'static Warning> {

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 /// The file names that a node uses in its data folder.
-const NODE_FILES: [&str; 7] = ["LOCK", "identity", "starts", "witness", "failed", "db", "journal"];
+const NODE_FILES: [&str; 8] = ["LOCK", "identity", "starts", "witness", "failed", "differs", "db", "journal"];
 
 /// The depth of the deepest file in a data folder, `db/blobs/N`. This limit also stops the traversal of symbolic link cycles.
 const DEPTH: usize = 3;

@@ -8,6 +8,7 @@ mod batch;
 mod change_history;
 mod clock;
 mod codec;
+mod config;
 mod digest;
 mod drive;
 mod entries;
@@ -23,6 +24,7 @@ mod log;
 pub mod machine;
 mod members;
 mod moves;
+mod quarantine;
 mod read_index;
 mod readiness;
 mod reads;
@@ -39,7 +41,7 @@ pub use api::{
     SnapshotData, SnapshotRecord, Status, Stored, Ticket, Token,
 };
 pub use codec::raises_level;
-pub use digest::DigestInput;
+pub use digest::{ComparedState, DigestInput};
 pub use frozen::Frozen;
 pub use group::Group;
 pub use incoming::BadMessage;

@@ -209,6 +209,8 @@ mutants! {
     WatchIntervalGrows = "watch-interval-grows",
     /// A follower stays ready although the leader reports that it does not keep up (violates guarantee A4).
     ReadyWhileBehind = "ready-while-behind",
+    /// Node 2 skips a fence when it creates the cluster's first run (the nodes' states differ).
+    EntryAppliedDifferently = "entry-applied-differently",
     /// A role is valid in every tenant (caught by the test of every RPC in every role).
     TenantUnchecked = "tenant-unchecked",
 }
@@ -239,6 +241,12 @@ impl Planted {
     #[inline(always)]
     pub const fn is(self, _: Mutant) -> bool {
         false
+    }
+
+    /// The bug for the state machine of the node with this Raft id.
+    #[must_use]
+    pub fn on_node(self, id: u64) -> Planted {
+        if self.is(Mutant::EntryAppliedDifferently) && id != 2 { Planted::NONE } else { self }
     }
 
     /// The bug with this name, or `None` if there is none.

@@ -144,6 +144,7 @@ fn status_json(endpoint: &str, status: &NodeStatus, view: Option<&ClusterView>) 
         "level": status.level, "levels": status.levels, "certificate_expires_s": status.certificate_expires_s,
         "disk_free_bytes": fact(condition::DISK_FREE).and_then(|bytes| bytes.parse::<u64>().ok()),
         "disk_low": fact(condition::DISK_LOW).map(|is_low| is_low == "true"),
+        "state": fact(condition::STATE),
     })
 }
 

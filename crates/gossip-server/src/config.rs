@@ -1,5 +1,6 @@
 //! The flags and environment variables. They are validated before anything is written.
 
+mod subcommands;
 pub mod tuning;
 
 use std::collections::BTreeMap;
@@ -8,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
-use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
+use clap::{Args, Parser, ValueEnum};
+use gossip_common::ELECTION_TIMEOUT_MS;
 use gossip_core::consensus::{Config, Member, Members};
 use gossip_core::coordination::Invalid;
 use gossip_core::coordination::limits::Quotas;
@@ -17,6 +18,7 @@ use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 
 use crate::auth::{Auth, AuthArgs};
+pub use crate::config::subcommands::{Command, Restore};
 use crate::config::tuning::Tuning;
 use crate::network::address::listen_address;
 pub use crate::network::address::{check_address, check_node_name, same_address};
@@ -39,6 +41,7 @@ was changed), or this node lost its data and the cluster rejects it; 3 a disk er
 wrote the backup, but entries are lost.";
 
 const IN_FLIGHT_MIB: u32 = 64;
+const COMPARE_INTERVAL_S: u64 = 300;
 
 /// One node of a gossip-rs cluster: assigns shards to workers under fenced leases.
 #[derive(Debug, Parser)]
@@ -48,56 +51,6 @@ pub struct Cli {
     pub command: Option<Command>,
     #[command(flatten)]
     pub node: NodeArgs,
-}
-
-/// The subcommands.
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    /// Start a single node without any set-up, and print example commands
-    Dev {
-        /// The address to listen on; port 0 picks a free one
-        #[arg(long, env = "GOSSIP_LISTEN", default_value = DEFAULT_ENDPOINT, value_parser = listen_address)]
-        listen: SocketAddr,
-        /// The address of the status page; a free port is used if this one is taken
-        #[arg(long, env = "GOSSIP_HTTP_LISTEN", default_value = "127.0.0.1:7080", value_parser = listen_address)]
-        http_listen: SocketAddr,
-        /// Keep the data in this folder, instead of a temporary one
-        #[arg(long, value_name = "DIR")]
-        data: Option<PathBuf>,
-    },
-    /// Write a backup from a stopped node's data folder
-    Export {
-        /// The node's data folder
-        #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
-        data: PathBuf,
-        /// The backup file to write, outside the data folder; - for stdout
-        file: PathBuf,
-        /// Exit with 4 if entries may be lost; the backup is still written
-        #[arg(long)]
-        strict: bool,
-    },
-    /// Create a founder's data folder from a backup
-    Restore(Restore),
-}
-
-/// The flags for restoring one initial member of a new cluster from a backup.
-#[derive(Args, Clone, Debug)]
-pub struct Restore {
-    /// The backup, the same for each founder; - for stdin. Of several exports, the newest is restored
-    #[arg(value_name = "FILE", required = true)]
-    pub files: Vec<PathBuf>,
-    /// The founder's data folder, which must be missing or empty
-    #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
-    pub data: PathBuf,
-    /// The founder's name
-    #[arg(long, env = "GOSSIP_ID", value_name = "NAME")]
-    pub id: String,
-    /// All founders of the new cluster: the same list that they will be started with
-    #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
-    pub peers: String,
-    /// Ignored unless the clock is before 2025 or behind the backup; fences then continue N * 2^32 above the backup
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000))]
-    pub times: Option<u64>,
 }
 
 /// How logs are written.
@@ -164,6 +117,9 @@ pub struct NodeArgs {
     /// The number of threads for connections and consensus [default: a quarter of the cores, from 1 to 4]
     #[arg(long, env = "GOSSIP_THREADS", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub threads: Option<u16>,
+    /// While this node leads, compare the members' states after this many seconds, and after a member starts
+    #[arg(long, env = "GOSSIP_COMPARE_INTERVAL_S", default_value_t = COMPARE_INTERVAL_S, value_parser = clap::value_parser!(u64).range(2..))]
+    pub compare_interval_s: u64,
     /// Keep the cluster from rising above this level, so that you can roll back
     #[arg(long, env = "GOSSIP_HOLD_LEVEL", value_name = "LEVEL")]
     pub hold_level: Option<u32>,
@@ -228,6 +184,8 @@ pub struct Settings {
     pub cluster: Cluster,
     /// The data folder.
     pub data: PathBuf,
+    /// The time between two comparisons of the members' states.
+    pub compare_interval: Duration,
     /// The value of `--hold-level`, which may exceed the levels of this build.
     pub hold_level: Option<Level>,
     /// TLS and authentication.
@@ -342,6 +300,7 @@ impl NodeArgs {
             in_flight_mib: IN_FLIGHT_MIB,
             memory_mib: None,
             threads: None,
+            compare_interval_s: COMPARE_INTERVAL_S,
             hold_level: None,
             shards_per_tenant,
             runs_per_tenant,
@@ -434,6 +393,7 @@ impl NodeArgs {
             advertised,
             cluster,
             data,
+            compare_interval: Duration::from_secs(self.compare_interval_s),
             hold_level: self.hold_level.map(Level),
             auth,
             metrics_listen: self.metrics_listen,

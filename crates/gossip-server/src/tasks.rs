@@ -1,5 +1,6 @@
 //! Background tasks that run beside consensus.
 
+pub(crate) mod comparison;
 pub(crate) mod disk_space;
 pub mod gauges;
 pub mod moves;

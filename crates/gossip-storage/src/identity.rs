@@ -20,6 +20,9 @@ use crate::starts::Starts;
 
 pub(crate) const FILE: &str = "identity";
 
+/// The file that marks a state as different from the majority's. Builds up to 0.4.0 ignore it.
+const DIFFERS: &str = "differs";
+
 /// A folder with only these entries counts as empty. An interrupted first startup leaves the first two behind, and
 /// `mkfs` creates the third.
 const IGNORED: [&str; 3] = ["LOCK", "identity.new", "lost+found"];
@@ -254,6 +257,22 @@ impl IdentityFile {
     /// The folder cannot be written.
     pub fn give_up(&self, why: &str) -> Result<(), StoreError> {
         self.starts.give_up(why)
+    }
+
+    /// Whether this folder's state was last found to differ from the majority's.
+    pub fn differs(&self) -> bool {
+        self.dir.backend.exists(&self.dir.join(DIFFERS))
+    }
+
+    /// Records the log index at which this folder's state differs from the majority's, or that it no longer does.
+    ///
+    /// # Errors
+    /// The folder cannot be written.
+    pub fn set_differs(&self, index: Option<u64>) -> Result<(), StoreError> {
+        match index {
+            Some(index) => checked_json::write(&self.dir, DIFFERS, &index),
+            None => self.dir.remove(DIFFERS).and_then(|()| self.dir.sync_dir(&self.dir.path)),
+        }
     }
 
     /// Whether `node`'s process start is the newest one recorded for it.

@@ -4,6 +4,7 @@
 //! may only be sent once the [`Persist`] with that ticket, and every earlier one, is durable. The driver reports that
 //! with [`Input::Persisted`]. Outputs without a ticket may be sent immediately.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ::bytes::Bytes;
@@ -11,6 +12,7 @@ use raft::eraftpb;
 use serde::{Deserialize, Serialize};
 
 use super::change_history::ChangeHistory;
+pub use super::config::Config;
 use super::frozen::Frozen;
 use super::incoming::BadMessage;
 use super::machine::StateMachine;
@@ -77,6 +79,10 @@ pub enum Input<M: StateMachine> {
     SnapshotSent(NodeId, bool),
     /// Another part of the snapshot for this node was sent. It restarts [`Config::snapshot_timeout`].
     SnapshotProgressed(NodeId),
+    /// If this node leads, make all members copy their state at one entry: see [`super::Group::take_compared_state`].
+    Compare,
+    /// These nodes' states differ from the majority's. The set replaces the previous one, and may include this node.
+    Quarantine(BTreeSet<NodeId>),
     /// The result of [`Output::Encode`].
     Encoded(Box<SnapshotRecord>),
 }
@@ -292,6 +298,9 @@ pub enum Refusal {
         /// The leader as far as this node knows.
         leader: Option<NodeId>,
     },
+    /// This node is quarantined. Clients retry as if it were only not the leader.
+    #[error("this node's state differs from the majority's, so it serves no clients")]
+    Quarantined,
     /// Too many requests are in flight.
     #[error("too many requests are in flight")]
     Overloaded {
@@ -353,7 +362,7 @@ impl Refusal {
     /// The stable, machine-readable reason, as listed in the error table of `docs/reference/errors.md`.
     pub fn reason(&self) -> &'static str {
         match self {
-            Refusal::NotLeader { .. } => "NOT_LEADER",
+            Refusal::NotLeader { .. } | Refusal::Quarantined => "NOT_LEADER",
             Refusal::Overloaded { .. } => "OVERLOADED",
             Refusal::LeadershipLost => "LEADERSHIP_LOST",
             Refusal::Timeout { .. } => "TIMEOUT",
@@ -363,77 +372,6 @@ impl Refusal {
             Refusal::OpIdConflict => "OP_ID_CONFLICT",
             Refusal::Stopping => "STOPPING",
             Refusal::LevelTooLow { .. } => "LEVEL_TOO_LOW",
-        }
-    }
-}
-
-/// The group's settings. The defaults suit three nodes on a busy two-core machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
-    /// Raft's unit of time.
-    pub tick: Duration,
-    /// Ticks between a leader's heartbeats.
-    pub heartbeat_ticks: usize,
-    /// The election timeout is between one and two times this many ticks. It grows on a slow network.
-    pub election_ticks: usize,
-    /// The limit on requests that are in the log or waiting to be proposed.
-    pub max_in_flight: usize,
-    /// The limit on queued requests, over all keys.
-    pub max_waiters: usize,
-    /// A snapshot is taken after this many entries, if their size is at least a quarter of the last snapshot's.
-    pub snapshot_entries: u64,
-    /// A snapshot is also taken after this many bytes of entries, or after the size of the last snapshot if that is
-    /// larger. Writing snapshots therefore never costs much more than writing the log.
-    pub snapshot_bytes: u64,
-    /// Whether the driver encodes snapshots in the background. Otherwise the group blocks while it encodes.
-    pub driver_encodes: bool,
-    /// The number of entries that are kept after compaction, for followers that lag slightly.
-    pub keep_entries: u64,
-    /// The size limit for those entries.
-    pub keep_bytes: u64,
-    /// While a follower catches up from a snapshot, the leader delays taking a new snapshot until the log has grown by this many
-    /// bytes.
-    pub catch_up_bytes: u64,
-    /// The size limit for uncommitted entries. Further requests are rejected.
-    pub max_uncommitted_bytes: u64,
-    /// The size limit for the entries of one message.
-    pub max_message_bytes: u64,
-    /// The limit on append messages in flight to one follower.
-    pub max_inflight_messages: usize,
-    /// A snapshot that neither arrived nor was reported lost is sent again after this timeout.
-    pub snapshot_timeout: Duration,
-    /// The timeout for confirming a linearizable read.
-    pub read_timeout: Duration,
-    /// The seed of the election jitter: different on each node.
-    pub seed: u64,
-    /// The highest cluster level (format version) that this node can read.
-    pub knows: Level,
-    /// The highest cluster level that this node allows the cluster to upgrade to. An operator can set it lower than `knows`.
-    pub raise_to: Level,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Config {
-            tick: Duration::from_millis(20),
-            heartbeat_ticks: 2,
-            election_ticks: 10,
-            max_in_flight: 4096,
-            max_waiters: 65_536,
-            snapshot_entries: 50_000,
-            snapshot_bytes: 64 << 20,
-            driver_encodes: false,
-            keep_entries: 10_000,
-            keep_bytes: 16 << 20,
-            catch_up_bytes: 0,
-            max_uncommitted_bytes: 64 << 20,
-            max_message_bytes: 1 << 20,
-            max_inflight_messages: 256,
-            snapshot_timeout: Duration::from_secs(30),
-            read_timeout: Duration::from_secs(5),
-            seed: 0,
-            knows: Level::NEWEST,
-            raise_to: Level::NEWEST,
         }
     }
 }

@@ -36,7 +36,7 @@ impl<M: StateMachine> Group<M> {
             let is_healthy = self.leader().is_some_and(|leader| self.was_confirmed_within(leader, self.max_delay()));
             is_healthy && self.applied > 0 && self.applied + MAX_LAG >= self.readiness.leader_commit
         };
-        !self.failed && !self.removed && if self.leads() { leads() } else { follows() }
+        !self.failed && !self.removed && !self.is_quarantined() && if self.leads() { leads() } else { follows() }
     }
 
     fn was_confirmed_within(&self, id: NodeId, limit: Duration) -> bool {
@@ -59,7 +59,7 @@ impl<M: StateMachine> Group<M> {
     fn is_healthy(&self, id: NodeId) -> bool {
         let required = self.readiness.required_index();
         let keeps_up = self.raft.raft.prs().get(id).is_some_and(|progress| progress.matched >= required);
-        keeps_up && self.was_heard_within(id, self.max_delay())
+        keeps_up && !self.quarantine.contains(id) && self.was_heard_within(id, self.max_delay())
     }
 
     pub(super) fn sample_commit(&mut self) {

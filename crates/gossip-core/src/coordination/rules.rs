@@ -40,6 +40,13 @@ pub(super) fn grant_raises_fence(shard: &Shard, planted: Planted) -> bool {
     shard.lease.is_none() || !planted.is(Mutant::FenceNotRaisedOnTakeover)
 }
 
+/// Creating a run leaves the floor of new tenants' fences unchanged.
+pub(super) fn keep_floor(floor: &mut Fence, planted: Planted) {
+    if planted.is(Mutant::EntryAppliedDifferently) && *floor == Fence(0) {
+        *floor = Fence(1);
+    }
+}
+
 /// A Done shard is never reopened, except by the planted bug that grants a lease on one.
 pub(super) fn reopen(shard: &mut Shard, planted: Planted) {
     if planted.is(Mutant::DoneIsAcquirable) {

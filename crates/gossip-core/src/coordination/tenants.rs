@@ -102,6 +102,7 @@ impl State {
         if self.run(&command.tenant, &command.run).is_ok() {
             return self.mutate_run(index, payload, command);
         }
+        rules::keep_floor(&mut self.data.floor, self.planted);
         let cx = self.context(index, payload, &command.tenant);
         cx.room.runs.admit(1)?;
         let mut run = Run::new(index, &command.op);

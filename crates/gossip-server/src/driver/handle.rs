@@ -1,12 +1,12 @@
 //! The interface through which tasks talk to consensus.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use gossip_core::consensus::{
-    Change, Consistency, Decided, DigestInput, Member, Members, NodeId, Refusal, Status, Token,
+    Change, ComparedState, Consistency, Decided, DigestInput, Member, Members, NodeId, Refusal, Status, Token,
 };
 use gossip_core::coordination::answer::View;
 use gossip_core::coordination::{Answer, Command, OpId, Rejection, RunId, State, TenantId, TenantQuery, Totals};
@@ -45,6 +45,8 @@ pub struct StatusPage {
     pub members: Members,
     /// Whether this node was removed.
     pub removed: bool,
+    /// Whether this node's state differs from the majority's.
+    pub quarantined: bool,
     /// The totals of the local state.
     pub totals: Totals,
     /// The highest cluster level that each member has announced.
@@ -206,6 +208,23 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Digest(index, reply));
         answer.await.ok()
+    }
+
+    /// Starts a comparison of all members' states, if this node leads.
+    pub(crate) fn compare(&self) {
+        self.send(Event::Compare);
+    }
+
+    /// This node's state for the newest comparison, if one has started since the last call.
+    pub(crate) async fn compared_state(&self) -> Option<ComparedState> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Event::ComparedState(reply));
+        answer.await.ok().flatten()
+    }
+
+    /// Reports all nodes whose state differs from the majority's.
+    pub(crate) fn quarantine(&self, nodes: BTreeSet<NodeId>) {
+        self.send(Event::Quarantine(nodes));
     }
 
     /// Reserves memory for a response, even beyond the budget.

@@ -37,6 +37,9 @@ impl LeaderLog {
             Some((lost, _)) if lost == status.id && group.is_removed() => {
                 tracing::warn!("no longer the leader: this node was removed");
             }
+            Some((lost, _)) if lost == status.id && group.is_quarantined() => {
+                tracing::warn!("no longer the leader: this node's state differs from the majority's");
+            }
             Some((lost, _)) if lost == status.id => tracing::warn!("no longer the leader: {cause}"),
             Some((lost, _)) if current.is_none() => tracing::warn!("lost the leader {}: {cause}", name(lost)),
             _ => {}

@@ -38,6 +38,7 @@ pub(super) struct ClusterView {
     /// This node's name.
     pub(super) name: String,
     pub(super) status: Status,
+    pub(super) quarantined: bool,
     pub(super) members: Vec<MemberRow>,
     pub(super) store_bytes: u64,
     pub(super) fence_offset: u64,
@@ -62,7 +63,7 @@ pub(super) struct MemberRow {
 impl ClusterView {
     /// Returns `None` if consensus has stopped.
     pub(super) async fn read(node: &Node, name: &str, auth: &Auth) -> Option<Self> {
-        let StatusPage { status, members, .. } = node.core.status().await?;
+        let StatusPage { status, members, quarantined, .. } = node.core.status().await?;
         let gossip = node.gossip.members();
         let row = |member: Member| {
             let view = gossip.get(&member.id);
@@ -88,6 +89,7 @@ impl ClusterView {
         Some(ClusterView {
             name: name.into(),
             status,
+            quarantined,
             members,
             store_bytes,
             fence_offset: node.fence_offset.get(),

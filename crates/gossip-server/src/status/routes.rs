@@ -134,7 +134,7 @@ impl Site {
         if *node.core.ready().borrow() {
             Ok(())
         } else {
-            Err("the node has no leader, is catching up, or cannot write")
+            Err("the node has no leader, is catching up, cannot write, or differs from the majority")
         }
     }
 

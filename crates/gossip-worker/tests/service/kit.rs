@@ -144,10 +144,26 @@ impl Cluster {
         }
     }
 
-    /// Waits until the leader has raised the level and set the default quota. Until then, it adds log entries of its own.
+    /// Waits until the leader has raised the level, set the default quota and compared the nodes. Until then, it adds
+    /// log entries of its own.
     pub(crate) async fn settled(&self) {
         let quotas = async || self.client.get_quota(gossip_client::Consistency::Linearizable).await;
         until("the default quota", async || quotas().await.is_ok_and(|read| read.value.cluster_quota.is_some())).await;
+        if self.nodes.len() > 1 {
+            for index in 0..self.nodes.len() {
+                self.until_state(index, "agrees").await;
+            }
+        }
+    }
+
+    /// Waits until a node reports this result of the automatic comparison.
+    pub(crate) async fn until_state(&self, index: usize, state: &str) {
+        let name = &self.nodes[index].name;
+        let has_state = async || {
+            let members = self.at(index).members().await.unwrap_or_default();
+            members.iter().any(|member| member.node == *name && member.facts.get("state").is_some_and(|is| is == state))
+        };
+        until(&format!("{name} {state}"), has_state).await;
     }
 
     /// Creates the run, with shards that cover the whole key space.

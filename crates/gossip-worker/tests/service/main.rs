@@ -6,6 +6,7 @@ mod backup;
 mod bounds;
 mod certs;
 mod cluster;
+mod comparison;
 mod connections;
 mod damage;
 mod digests;

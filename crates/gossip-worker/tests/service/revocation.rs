@@ -221,6 +221,18 @@ async fn a_node_rejects_a_renewal_without_client_auth_and_is_not_ready_while_its
 }
 
 #[tokio::test]
+#[ignore = "slow"]
+async fn a_leader_hands_over_if_its_new_certificate_expires_before_the_one_on_its_links() {
+    let certs = Certs::of_three_nodes();
+    let flags = ["--election-timeout-ms", "2000"];
+    let cluster = Cluster::start_as(3, &flags, certs.tls("operator"), |name| certs.flags(name)).await;
+    let leader = cluster.leader().await;
+    let name = &cluster.nodes[leader].name;
+    certs.custom(name, &format!("gossip:node/{name}"), -60..12, Vec::new());
+    until("another leader", async || cluster.leader().await != leader).await;
+}
+
+#[tokio::test]
 async fn only_a_member_can_forward_and_the_audit_log_names_it() {
     let setup = Setup::new().await;
     let node = &setup.cluster.nodes[0];

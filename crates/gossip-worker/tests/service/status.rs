@@ -22,7 +22,7 @@ use http::{Connection, get};
 const LEASE: Duration = Duration::from_secs(600);
 
 /// Starts nodes with `--http-listen`, and returns those addresses too.
-async fn start(count: usize, flags: &[&str]) -> (Cluster, Vec<String>) {
+pub(crate) async fn start(count: usize, flags: &[&str]) -> (Cluster, Vec<String>) {
     let pages = free_addresses(count);
     let own_flags = |name: &str| vec!["--http-listen".into(), pages[name[1..].parse::<usize>().unwrap() - 1].clone()];
     let cluster = Cluster::start_as(count, flags, None, own_flags).await;
@@ -30,7 +30,7 @@ async fn start(count: usize, flags: &[&str]) -> (Cluster, Vec<String>) {
 }
 
 /// Waits until a page contains a text, and returns the page. Reports are cached briefly.
-async fn page_with(address: &str, path: &str, text: &str) -> String {
+pub(crate) async fn page_with(address: &str, path: &str, text: &str) -> String {
     let mut page = String::new();
     until(&format!("{text:?} in {path}"), async || {
         page = get(address, path).body;

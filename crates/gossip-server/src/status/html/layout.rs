@@ -72,7 +72,10 @@ impl<'a> Layout<'a> {
         let content = html! {
             @if !cluster.status.ready {
                 p.banner role="alert" {
-                    @if cluster.status.leader.is_none() {
+                    @if cluster.quarantined {
+                        strong { "This node's state differs from the majority's. " }
+                        "It serves no clients. "
+                    } @else if cluster.status.leader.is_none() {
                         strong { "No leader. " }
                         "This node cannot reach a majority, or an election is in progress. "
                     } @else {

@@ -183,6 +183,8 @@ pub const ALL: &[Planted] = &[
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
     // A restarted node rebuilds its op logs from a snapshot.
     row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[DIGEST, CONTRACT]),
+    // The nodes compare their states after each restart, and log a difference as an error.
+    row("entry-applied-differently", Kind::CrashRecovery, Nemesis::KillRandomNode, &["node"]),
     of_contract("limit-off-by-one"),
     of_contract("lease-length-unchecked"),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),

@@ -44,7 +44,7 @@ impl World {
         let id = machine.id;
         let config = machine.config();
         let time = machine.clock.read(now);
-        let state = empty_state(self.planted, &self.ledger);
+        let state = empty_state(self.planted.on_node(id), &self.ledger);
         let group = match Group::new(id, config, recovered, state, self.planted, time) {
             Ok(group) => group,
             Err(problem) => return self.fail(Violation::new(Rule::Stopped, format!("n{}: {problem}", place + 1))),
