@@ -1,5 +1,6 @@
 //! `run create`: creates a plain run, a job or a pool, and sets its retention.
 
+use std::io::{self, Write};
 use std::time::Duration;
 
 use gossip_client::{Client, Error, OpId, Reason};
@@ -8,9 +9,9 @@ use serde_json::json;
 use crate::args::Create;
 use crate::failure::Failure;
 use crate::show::{self, Report};
-use crate::{job, outcome, pool};
+use crate::{job, outcome, pool, quota};
 
-pub(crate) async fn create(client: &Client, op: OpId, args: Create) -> Result<Report, Failure> {
+pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: bool) -> Result<Report, Failure> {
     let Create { run, metadata, input, csv_options, pool, retain } = args;
     if let Some(retention) = retain {
         check_retention(client, retention).await?;
@@ -31,6 +32,14 @@ pub(crate) async fn create(client: &Client, op: OpId, args: Create) -> Result<Re
             Error { message, definite: false, ..error }
         })?;
         show::add(&mut report.json, json!({ "retention_ms": retention.as_millis() as u64 }));
+    }
+    let warnings = quota::warnings(client).await;
+    // With --json, stderr is reserved for the error object.
+    for warning in warnings.iter().filter(|_| !is_json) {
+        let _ = writeln!(io::stderr(), "gossipctl: {warning}");
+    }
+    if !warnings.is_empty() {
+        show::add(&mut report.json, json!({ "warnings": warnings }));
     }
     Ok(report)
 }

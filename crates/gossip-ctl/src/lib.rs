@@ -164,7 +164,8 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
         Command::Cluster(command) => Call::Cluster(command),
         Command::Run(RunCommand::Create(command)) => {
             let client = client()?;
-            return Ok(print(out, &global, &create::create(&client, op_id(&client, &global), command).await?)?);
+            let report = create::create(&client, op_id(&client, &global), command, global.json).await?;
+            return Ok(print(out, &global, &report)?);
         }
         Command::Run(RunCommand::Add(command)) => {
             let client = client()?;

@@ -1,5 +1,7 @@
 //! `gossipctl quota`: shows and changes quotas.
 
+use std::time::Duration;
+
 use gossip_client::{Amounts, Client, Consistency, Error, OpId, Quotas, Reason, TenantQuota};
 use gossip_common::format;
 use serde_json::{Value, json};
@@ -7,6 +9,11 @@ use serde_json::{Value, json};
 use crate::args::SetQuota;
 use crate::pages;
 use crate::show::{self, Report};
+
+/// The use of a quota from which a warning is given.
+const WARNING_PERCENT: u128 = 80;
+/// How long a command that has already succeeded waits for its warnings.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn show(client: &Client, consistency: Consistency) -> Result<Report, Error> {
     let mut quotas = match client.list_quotas(None, pages::SIZE, consistency).await {
@@ -39,6 +46,34 @@ pub(crate) async fn set(client: &Client, op: OpId, change: SetQuota) -> Result<R
         parts.push(format!("{name} {}", if quota == 0 { "default".into() } else { format(quota) }));
     }
     Ok(show::done(format!("{scope}: {}", parts.join(", ")), json))
+}
+
+/// A warning for each nearly full quota of the client's tenant and of the cluster. Empty if they cannot be read.
+pub(crate) async fn warnings(client: &Client) -> Vec<String> {
+    let read = tokio::time::timeout(WARNING_TIMEOUT, client.get_quota(Consistency::Linearizable)).await;
+    let Ok(Ok(read)) = read else { return Vec::new() };
+    let quotas = read.value;
+    let mut warnings = Vec::new();
+    for TenantQuota { tenant, used, quota, .. } in &quotas.tenants {
+        for (used, (_, quota, _)) in amounts(used).into_iter().zip(amounts(quota)) {
+            warnings.extend(warning(&format!("tenant {tenant}"), tenant, used, quota));
+        }
+    }
+    let used: Amount = ("bytes", Some(quotas.cluster_bytes), show::bytes);
+    warnings.extend(warning("the cluster", "--cluster", used, quotas.cluster_quota));
+    warnings
+}
+
+/// `scope` is the argument of `quota set` that selects `owner`.
+fn warning(owner: &str, scope: &str, (name, used, format): Amount, quota: Option<u64>) -> Option<String> {
+    let percent = (u128::from(used?) * 100).checked_div(quota?.into()).filter(|percent| *percent >= WARNING_PERCENT)?;
+    Some(format!(
+        "{owner} uses {percent} % of its quota of {name} ({} of {}). At the quota, new runs and locks are refused. \
+         Delete ended runs with `gossipctl run delete`, create runs with --retain, or raise the quota with \
+         `gossipctl quota set {scope} --{name} N`",
+        format(used?),
+        format(quota?)
+    ))
 }
 
 /// An amount's name, value and text format.

@@ -160,6 +160,7 @@ fn describe() {
         ("gossip_state_bytes", "The size of all runs, as quotas count it."),
         ("gossip_state_quota_bytes", "The cluster's byte quota."),
         ("gossip_tenant_quota_ratio", "The largest part of its byte quota that any tenant uses."),
+        ("gossip_quota_ratio", "The used part of each quota. For a tenant's quota, the largest of any tenant."),
         ("gossip_unowned_items", "Items of pools without a live lease."),
         ("gossip_paused_items", "Unowned items of paused pools."),
         ("gossip_failing_items", "Items of pools whose owner reports that the work fails."),

@@ -48,6 +48,25 @@ fn quotas_are_changed_for_the_named_scope() {
 }
 
 #[test]
+fn run_create_warns_from_four_fifths_of_each_quota() {
+    let node = Node::start();
+    node.json("quota set default --runs 5 --shards 1");
+    for run in ["a", "b", "c"] {
+        assert_eq!(node.ctl(&format!("run create {run}")).err, "");
+    }
+    let fourth = node.ctl("run create d");
+    assert!(fourth.code == 0 && fourth.err.contains("80 % of its quota of runs (4 of 5)"), "{fourth:?}");
+
+    node.json("shard register a s:..");
+    node.json("quota set default --bytes 25KiB");
+    node.json("quota set --cluster --bytes 25KiB");
+    let warnings = node.json("run create e")["warnings"].to_string();
+    for remedy in ["default --bytes", "default --shards", "default --runs", "--cluster --bytes"] {
+        assert!(warnings.contains(remedy), "{remedy}: {warnings}");
+    }
+}
+
+#[test]
 fn an_ended_run_is_deleted_after_its_retention() {
     let fixture = Fixture::with_job("--ids 0..2 --retain 1s");
     let node = &fixture.node;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gossip_client::{Amounts, Client, Consistency, Cursor, Error, Quotas, Reason, ShardSpec};
 
-use crate::kit::{Cluster, RUN, TEST_TIMEOUT, until};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, scrape, until};
 
 async fn quotas(client: &Client) -> Quotas {
     client.get_quota(Consistency::Linearizable).await.unwrap().value
@@ -128,4 +128,14 @@ async fn idle_time_reaches_the_followers_and_survives_the_leader() {
     until("a part of the retention time", async || clock().await >= retained_since + 2_000).await;
     cluster.nodes[leader].kill();
     claim("next").await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_run_and_shard_quotas_have_ratios() {
+    let (cluster, pages) = crate::status::start(1, &["--runs-per-tenant=4", "--shards-per-tenant=10"]).await;
+    cluster.prepare(9).await;
+    for sample in [r#"{quota="runs_per_tenant"} 0.25"#, r#"{quota="shards_per_tenant"} 0.9"#] {
+        until(sample, async || scrape(&pages[0]).contains(sample)).await;
+    }
 }
