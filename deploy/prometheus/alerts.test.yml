@@ -248,6 +248,40 @@ tests:
         exp_samples:
           - { labels: '{namespace="full"}', value: 2 }
 
+  - name: the run and shard quotas warn from 80 %
+    interval: 1m
+    input_series:
+      - { series: 'gossip_quota_ratio{job="runs",quota="runs_per_tenant"}', values: 0.79x9 0.8x20 }
+      - { series: 'gossip_quota_ratio{job="shards",quota="shards_per_tenant"}', values: 0.79x9 0.8x20 }
+    promql_expr_test:
+      - eval_time: 12m
+        expr: &near count by (alertname, job) (ALERTS{alertname=~"GossipTenantNear.*",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 20m
+        expr: *near
+        exp_samples:
+          - { labels: '{alertname="GossipTenantNearRunQuota",job="runs"}', value: 1 }
+          - { labels: '{alertname="GossipTenantNearShardQuota",job="shards"}', value: 1 }
+
+  - name: a node that is low on space or differs is named
+    interval: 1m
+    input_series:
+      - { series: 'gossip_disk_free_bytes{job="gossip",instance="n1"}', values: 128x4 127x5 }
+      - { series: 'gossip_disk_needed_bytes{job="gossip",instance="n1"}', values: 64x10 }
+      - { series: 'gossip_state_differs{job="gossip",instance="n1"}', values: 0x10 }
+      - { series: 'gossip_state_differs{job="gossip",instance="n2"}', values: 0x4 1x5 }
+      - { series: 'gossip_state_disputed{job="gossip",instance="n3"}', values: 0x4 1x5 }
+    promql_expr_test:
+      - eval_time: 4m
+        expr: &nodes count by (alertname, instance) (ALERTS{alertname=~"GossipNode.*",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 6m
+        expr: *nodes
+        exp_samples:
+          - { labels: '{alertname="GossipNodeLowOnSpace",instance="n1"}', value: 1 }
+          - { labels: '{alertname="GossipNodeDiffers",instance="n2"}', value: 1 }
+          - { labels: '{alertname="GossipNodesDisagree"}', value: 1 }
+
   - name: unowned and failing items are noticed, but not a move or a paused pool
     interval: 30s
     input_series:

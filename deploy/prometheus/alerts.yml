@@ -13,7 +13,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: The node has no leader, is behind, or its certificate has expired.
+          summary: The node has no leader, is behind, differs from the others, or its certificate has expired.
       # Based on `up`, because nodes that are down have no other series.
       - alert: GossipClusterUnavailable
         expr: count by (job) (up{job=~"gossip.*"}) unless on (job) (gossip_raft_is_leader == 1 and gossip_ready == 1)
@@ -73,6 +73,36 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A tenant has reached 80 % of its byte quota. `gossipctl quota` shows which.
+      - alert: GossipTenantNearRunQuota
+        expr: max by (job, namespace) (gossip_quota_ratio{quota="runs_per_tenant"}) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A tenant has reached 80 % of its run quota. `gossipctl quota` shows which. Delete ended runs, or raise it.
+      - alert: GossipTenantNearShardQuota
+        expr: max by (job, namespace) (gossip_quota_ratio{quota="shards_per_tenant"}) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A tenant has reached 80 % of its shard quota. `gossipctl quota` shows which. Delete ended runs, or raise it.
+      - alert: GossipNodeLowOnSpace
+        expr: gossip_disk_free_bytes < 2 * gossip_disk_needed_bytes
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Free disk space on {{ $labels.instance }}. It has less than twice what it needs, and stops when its disk is full.
+      - alert: GossipNodeDiffers
+        expr: gossip_state_differs == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The state of {{ $labels.instance }} differs from the majority's, so it serves no clients. Keep its data folder.
+          runbook: docs/operate/operating.md#a-node-differs
+      - alert: GossipNodesDisagree
+        expr: max by (job, namespace) (gossip_state_disputed) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The nodes' states differ and no majority agrees, so clients may get conflicting leases.
+          runbook: docs/operate/operating.md#a-node-differs
       # Needs the kubelet's volume metrics and a release name that contains "gossip".
       - alert: GossipVolumeSpaceLow
         expr: >-
@@ -81,7 +111,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Less than 15 % of the node's volume is free. The cluster refuses new data when little is left.
+          summary: Less than 15 % of the node's volume is free. The node stops when none is left.
       # Needs node_exporter, scraped under the same host name or address as the node. Change the mount points if --data is elsewhere.
       - alert: GossipDiskSpaceLow
         expr: >-
@@ -93,7 +123,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Less than 15 % of {{ $labels.mountpoint }} is free. The cluster refuses new data when little is left.
+          summary: Less than 15 % of {{ $labels.mountpoint }} is free. The node stops when none is left.
       # Needs kube-state-metrics and a release name that contains "gossip". A backup may take an hour.
       - alert: GossipBackupFailed
         expr: >-

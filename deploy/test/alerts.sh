@@ -64,6 +64,10 @@ CONFIG
     for metric in $(grep -oE 'gossip_[a-z_]+' "$rules" | sort -u); do eventually has_series "$metric"; done
 
     as_operator gossipctl shard register example a:.. --start
+    as_operator gossipctl quota set default --runs 1 --shards 1
+    eventually is_active GossipTenantNearRunQuota
+    eventually is_active GossipTenantNearShardQuota
+    as_operator gossipctl quota set default --runs default --shards default
     as_operator timeout 5 gossipctl work example -- false || true
     eventually is_active GossipShardsParked
     printf '%s\n' a b | as_operator gossipctl run create feeds --pool --lines -
