@@ -9,6 +9,7 @@ pub mod job;
 pub mod logs;
 pub mod memory;
 pub mod names;
+pub mod replacement;
 pub mod roles;
 pub mod signals;
 pub mod write;

@@ -1,8 +1,8 @@
 //! Membership changes and leadership transfers. Each command can be repeated after an interruption.
 
 use gossip_client::{Client, ClusterView, Consistency, Error, Member, OpId};
+use gossip_common::replacement;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 use super::args::ClusterCommand;
 use super::outcome::{Failed, mutation, read, under};
@@ -60,7 +60,7 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     client.list_tenants(None, 1, Consistency::Linearizable).await?;
     let view = client.view().await?;
     let status = client.status().await?;
-    let op = |member: &Member| replacement_op(&status.cluster_id, member.node_id);
+    let op = |member: &Member| OpId::again(replacement::op_id(&status.cluster_id, member.node_id));
     let address = match view.members.iter().find(|member| member.node == name) {
         Some(member) => {
             if client.pinned(&member.address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
@@ -86,12 +86,6 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
             Err(Error { message, ..error })
         }
     }
-}
-
-/// The op id that `replace` uses to remove a node. It distinguishes an interrupted `replace` from a `remove`.
-fn replacement_op(cluster: &str, node_id: u64) -> OpId {
-    let hash = Sha256::digest(format!("replace node {node_id} of cluster {cluster}"));
-    OpId::again(hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
 }
 
 /// The most recently removed node with this name. On older builds, its address is available only through gossip.

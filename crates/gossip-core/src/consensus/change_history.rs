@@ -60,6 +60,11 @@ impl ChangeHistory {
         self.0.iter().filter(|(change, _)| change.address.is_none()).map(|(change, node)| (&change.name[..], *node))
     }
 
+    /// The op id and the node of the newest change.
+    pub(super) fn last(&self) -> Option<(OpId, NodeId)> {
+        self.0.back().map(|(change, node)| (change.op_id, *node))
+    }
+
     pub(super) fn remember(&mut self, request: ChangeRequest, node: NodeId) {
         self.0.push_back((request, node));
         if self.0.len() > KEPT {

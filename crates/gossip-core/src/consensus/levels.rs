@@ -8,10 +8,11 @@ use super::codec::encode_raise;
 use super::group::Group;
 use super::machine::StateMachine;
 use super::rules;
+use crate::ids::OpId;
 use crate::level::Level;
 
 /// The current cluster level, and the cluster levels that the members support.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Levels {
     /// The cluster level, as of the last applied entry.
     pub(super) current: Level,
@@ -19,6 +20,8 @@ pub(super) struct Levels {
     announced: BTreeMap<NodeId, Level>,
     /// The index of the entry that this leader proposed to raise the cluster level, or 0 if there is none.
     raising: u64,
+    /// See [`Group::recognize_replacements`].
+    replacement_op: Option<Box<dyn Fn(NodeId) -> OpId + Send>>,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -31,6 +34,17 @@ impl<M: StateMachine> Group<M> {
     pub fn levels(&self) -> BTreeMap<NodeId, Level> {
         let members = self.members.nodes.iter().map(|member| member.id);
         members.filter_map(|id| Some((id, self.announced_level(id)?))).collect()
+    }
+
+    /// `op_id` returns the op id with which a node is removed if it is about to be added again. The level does not rise
+    /// between the two changes, because that node may be the one that holds it.
+    pub fn recognize_replacements(&mut self, op_id: impl Fn(NodeId) -> OpId + Send + 'static) {
+        self.levels.replacement_op = Some(Box::new(op_id));
+    }
+
+    fn is_replacing(&self) -> bool {
+        let Some(replacement_op) = &self.levels.replacement_op else { return false };
+        self.history.last().is_some_and(|(op_id, node)| op_id == replacement_op(node))
     }
 
     fn announced_level(&self, id: NodeId) -> Option<Level> {
@@ -59,7 +73,7 @@ impl<M: StateMachine> Group<M> {
         let agreed = |id| self.announced_level(id).filter(|_| self.is_responsive(id)).unwrap_or_default();
         let agreed = self.members.nodes.iter().map(|member| agreed(member.id)).min().unwrap_or_default();
         let next = rules::next_level(agreed, self.config.raise_to, self.planted);
-        if next <= self.levels.current {
+        if next <= self.levels.current || self.is_replacing() {
             return;
         }
         // The proposal fails during a leadership transfer, or with too many uncommitted entries. It is retried later.

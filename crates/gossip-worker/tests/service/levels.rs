@@ -11,7 +11,7 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use gossip_proto::v1::peer_service_client::PeerServiceClient;
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, retried, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, gossipctl, retried, until};
 
 const HELD: [&str; 2] = ["--hold-level", "0"];
 
@@ -184,4 +184,19 @@ async fn quotas_retention_pools_and_locks_are_rejected_below_level_3() {
 async fn holding_a_level_that_does_not_exist_gives_a_warning() {
     let cluster = Cluster::start(1, &["--hold-level", "33"]).await;
     until("the warning", async || cluster.nodes[0].log().contains("--hold-level 33 has no effect")).await;
+}
+
+#[tokio::test]
+async fn replacing_the_node_that_holds_the_level_keeps_it_but_removing_it_does_not() {
+    let hold = |name: &str| if name == "n3" { vec!["--hold-level=3".into()] } else { Vec::new() };
+    let mut cluster = Cluster::start_as(3, &[], None, hold).await;
+    until("level 3", async || level(&cluster, 0).await == Some(3)).await;
+    cluster.nodes[2].kill();
+    let replaced = gossipctl(&cluster.client.endpoints()[..2], &["replace", "n3", "--timeout", "60s"]);
+    assert!(replaced.status.success(), "{replaced:?}");
+    cluster.prepare(1).await;
+    assert_eq!(cluster.client.status().await.unwrap().level, 3);
+
+    cluster.client.remove_node("n3").await.unwrap();
+    until("level 4", async || level(&cluster, 0).await == Some(4)).await;
 }
