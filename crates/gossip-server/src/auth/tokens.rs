@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::jwks::{Key, KeySet};
 
 /// The allowed clock skew between the issuer and this node.
-const LEEWAY_SECONDS: u64 = 60;
+const LEEWAY_SECONDS: f64 = 60.0;
 
 const EXPIRED: &str = "the token has expired";
 const UNKNOWN_KEY: &str = "the token is signed with a key that this node does not know, or has ignored (--token-keys)";
@@ -41,10 +41,34 @@ pub(super) enum TokenError {
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
-    exp: f64,
+    exp: Option<f64>,
+    nbf: Option<f64>,
     /// Of any type, because it matters only if an issuer is expected.
     #[serde(default)]
     iss: serde_json::Value,
+}
+
+impl Claims {
+    /// The expiry time, if the token is valid now. jsonwebtoken cannot read fractional times while serde_json keeps
+    /// the digits of numbers.
+    fn check_times(&self) -> Result<f64, &'static str> {
+        let expiry = self.exp.ok_or("the token lacks the claim \"exp\"")?;
+        if has_expired(expiry) {
+            return Err(EXPIRED);
+        }
+        if self.nbf.is_some_and(|start| start > unix_seconds() + LEEWAY_SECONDS) {
+            return Err("the token is not valid yet: check this node's clock");
+        }
+        Ok(expiry)
+    }
+}
+
+fn has_expired(expiry: f64) -> bool {
+    unix_seconds() >= expiry + LEEWAY_SECONDS
+}
+
+fn unix_seconds() -> f64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
 impl VerifiedToken {
@@ -61,8 +85,7 @@ impl VerifiedToken {
 
     /// Checks that the token has not expired since, and that its key is still trusted.
     pub(super) fn recheck(&self, keys: &KeySet) -> Result<(), &'static str> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        if now >= self.expiry + LEEWAY_SECONDS as f64 {
+        if has_expired(self.expiry) {
             return Err(EXPIRED);
         }
         if keys.keys.contains(&self.key) { Ok(()) } else { Err(UNKNOWN_KEY) }
@@ -75,10 +98,10 @@ pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<Verif
     let _ = RING.install_default();
     let header = decode_header(token).map_err(|error| TokenError::Invalid(explain(&error, audience)))?;
     let mut validation = Validation::new(header.alg);
-    validation.leeway = LEEWAY_SECONDS;
-    validation.validate_nbf = true;
+    // `check_times` does this.
+    validation.validate_exp = false;
     validation.set_audience(&[audience]);
-    validation.set_required_spec_claims(&["exp", "sub", "aud"]);
+    validation.set_required_spec_claims(&["sub", "aud"]);
     let mut problem = None;
     // `kid` is optional in both the token and the key.
     for key in keys.keys.iter().filter(|key| header.kid.is_none() || key.id.is_none() || key.id == header.kid) {
@@ -88,8 +111,9 @@ pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<Verif
         }
         match decode::<Claims>(token, &key.decoding_key(), &validation).map(|token| token.claims) {
             Ok(claims) => {
+                let expiry = claims.check_times().map_err(|problem| TokenError::Invalid(problem.into()))?;
                 let issuer = claims.iss.as_str().map(str::to_owned);
-                return Ok(VerifiedToken { subject: claims.sub, issuer, expiry: claims.exp, key: Arc::clone(key) });
+                return Ok(VerifiedToken { subject: claims.sub, issuer, expiry, key: Arc::clone(key) });
             }
             Err(error) if *error.kind() == ErrorKind::InvalidSignature => problem = Some(explain(&error, audience)),
             Err(error) => return Err(TokenError::Invalid(explain(&error, audience))),
@@ -100,8 +124,6 @@ pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<Verif
 
 fn explain(error: &Error, audience: &str) -> String {
     match error.kind() {
-        ErrorKind::ExpiredSignature => EXPIRED.into(),
-        ErrorKind::ImmatureSignature => "the token is not valid yet: check this node's clock".into(),
         ErrorKind::InvalidAudience => format!("the token is for another service: its audience must be {audience:?}"),
         ErrorKind::MissingRequiredClaim(claim) => format!("the token lacks the claim {claim:?}"),
         ErrorKind::InvalidSignature => "the token's signature is invalid".into(),

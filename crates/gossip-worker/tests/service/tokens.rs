@@ -151,3 +151,29 @@ async fn invalid_token_files_are_rejected() {
         assert!(said.contains(words) && ended.status.code() == Some(2), "{flags:?}: {said}");
     }
 }
+
+#[tokio::test]
+async fn the_times_of_a_token_may_have_fractions() {
+    let certs = Certs::of_three_nodes();
+    let issuer = Issuer::new("1");
+    fs::write(certs.file("token-keys"), keys(&[&issuer])).unwrap();
+    fs::write(certs.file("grants"), "me operator").unwrap();
+    let own = ["token-keys", "grants"].map(|name| format!("--{name}={}", certs.file(name).display()));
+    let cluster = Cluster::start_as(1, &[&own[0], &own[1]], certs.tls("operator"), |name| certs.flags(name)).await;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as f64 + 0.5;
+    let call = async |start: Value, expiry: Value| {
+        let claims = json!({ "sub": "me", "aud": "gossip", "iat": now, "nbf": start, "exp": expiry });
+        fs::write(certs.file("token"), issuer.sign(claims)).unwrap();
+        client(&cluster, &certs, "token").status().await
+    };
+    call(json!(now), json!(now + 600.0)).await.unwrap();
+    for (start, expiry, problem) in [
+        (json!(0), json!(now - 600.0), "has expired"),
+        (json!(now + 600.0), json!(now + 900.0), "not valid yet"),
+        (json!(0), Value::Null, "the token"),
+        (json!("now"), json!(now + 600.0), "cannot be read"),
+    ] {
+        let error = call(start, expiry).await.unwrap_err();
+        assert!(error.message.contains(problem), "{error}");
+    }
+}
