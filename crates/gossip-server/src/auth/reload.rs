@@ -1,7 +1,7 @@
 //! Reloads the TLS files, the token keys and the grants, and watches the expiry of this node's certificate.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gossip_core::coordination::Invalid;
 use gossip_tls::{Credentials, Problem, TlsConfig};
@@ -85,7 +85,7 @@ fn watch_source(
 /// Reports the remaining validity of this node's certificates, and sets `expired` while peers and clients would reject
 /// them: after their expiry, or after the removal of their CA.
 pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sender<bool>) {
-    let mut last_warning = None::<Instant>;
+    let mut throttle = LogThrottle::every(DAY);
     let mut last_valid = credentials.config();
     loop {
         let config = credentials.config();
@@ -105,10 +105,9 @@ pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sende
                 Some(_) => {}
                 None => last_valid = config,
             }
-            if left < EXPIRY_WARNING && last_warning.is_none_or(|at| at.elapsed() >= DAY) {
+            if left < EXPIRY_WARNING && throttle.is_due("expiry") {
                 let days = left.as_secs() / DAY.as_secs();
                 tracing::warn!(days, "certificates expire soon: renew them with gossipctl certs");
-                last_warning = Some(Instant::now());
             }
         }
         sleep(Duration::from_secs(1)).await;

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use crate::auth::Auth;
 use crate::driver::Handle;
 use crate::gossip::GossipView;
+use crate::log_throttle::LogThrottle;
 
 const LOG_TARGET: &str = "gossip_worker::tasks::keyless_leader";
 
@@ -24,14 +25,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// certificate cannot open new connections.
 pub(crate) async fn hand_over(core: Handle, gossip: GossipView, auth: Auth) {
     let ready = core.ready();
+    let mut throttle = LogThrottle::default();
     while ready.has_changed().is_ok() {
         let reason = auth.unready_reason();
         gossip.announce(READY, (*ready.borrow() && reason.is_none()).to_string());
         if let Some(reason) = reason
             && let Some(to) = successor(&core, &gossip).await
         {
-            tracing::warn!(target: LOG_TARGET, to, reason, "this node is not ready: transferring the leadership");
-            if let Err(failure) = core.change(Change::TransferLeader { to: Some(to) }).await {
+            if throttle.is_due(reason) {
+                tracing::warn!(target: LOG_TARGET, to, reason, "this node is not ready: transferring the leadership");
+            }
+            if let Err(failure) = core.change(Change::TransferLeader { to: Some(to) }).await
+                && throttle.is_due("failure")
+            {
                 tracing::info!(target: LOG_TARGET, %failure, "leadership transfer failed");
             }
         }

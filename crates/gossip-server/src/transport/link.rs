@@ -12,6 +12,7 @@ use super::queue::Waiting;
 use super::session::{End, Peer, Session};
 use super::{Addresses, LIFE, Local, Refused, SET_BACK, is_removed};
 use crate::driver::{Handle, PeerRejection};
+use crate::log_throttle::LogThrottle;
 use crate::store::IdentityFile;
 
 /// The first delay before reconnecting. It doubles on each attempt, up to [`SLOWEST_RETRY`].
@@ -22,8 +23,6 @@ const REJECTED_RETRY: Duration = Duration::from_secs(5);
 
 /// An unreachable peer causes a warning after this long. Before that, it may just be starting.
 const WARN_AFTER: Duration = Duration::from_secs(10);
-/// How often the same warning is logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A stream that ends sooner than this does not reset the backoff.
 const MIN_STABLE_TIME: Duration = Duration::from_secs(2);
@@ -97,16 +96,14 @@ fn stop_if_rejected(refused: &Refused, peer: u64, identity_file: &IdentityFile, 
 #[derive(Debug, Default)]
 struct FailureLog {
     since: Option<Instant>,
-    warned: Option<(String, Instant)>,
+    throttle: LogThrottle,
 }
 
 impl FailureLog {
     /// Logs the loss of an established connection.
     fn lost(&mut self, peer: &Peer, problem: &str) {
-        let now = Instant::now();
-        if self.warned.as_ref().is_none_or(|(previous, when)| previous != problem || now - *when >= LOG_INTERVAL) {
+        if self.throttle.is_new(&peer.address, problem) {
             tracing::info!(peer = peer.id, address = %peer.address, %problem, "lost the connection to a peer");
-            self.warned = Some((problem.to_owned(), now));
         }
     }
 
@@ -115,13 +112,8 @@ impl FailureLog {
         let since = *self.since.get_or_insert(now);
         let is_serious = !matches!(refused, Refused::Unreachable(_)) || now - since >= WARN_AFTER;
         let problem = refused.to_string();
-        let fresh = match &self.warned {
-            Some((previous, when)) => *previous != problem || now - *when >= LOG_INTERVAL,
-            None => true,
-        };
-        if is_serious && fresh {
+        if is_serious && self.throttle.is_new(&peer.address, &problem) {
             tracing::warn!(peer = peer.id, address = %peer.address, %problem, "cannot connect to a peer");
-            self.warned = Some((problem, now));
         } else {
             tracing::debug!(peer = peer.id, address = %peer.address, %problem, "cannot connect to a peer");
         }
