@@ -3,18 +3,21 @@
 //! `raft` 0.7 implements the protocol. This module adds time, randomness, storage, lease timestamps, request queues and
 //! limits. See `docs/internals/architecture.md`.
 
+mod adapter;
 pub mod api;
 mod batch;
 mod change_history;
 mod clock;
 mod codec;
 mod config;
+mod contacts;
 mod digest;
 mod drive;
 mod entries;
 mod frozen;
 mod group;
 mod health;
+mod ids;
 mod image;
 mod incoming;
 mod lead;

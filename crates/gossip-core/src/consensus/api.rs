@@ -14,22 +14,12 @@ use serde::{Deserialize, Serialize};
 use super::change_history::ChangeHistory;
 pub use super::config::Config;
 use super::frozen::Frozen;
+pub use super::ids::{NodeId, Ticket, Token};
 use super::incoming::BadMessage;
 use super::machine::StateMachine;
 use crate::ids::OpId;
 use crate::level::Level;
 use crate::time::Time;
-
-/// A node's Raft id. It is never reused after the node is removed.
-pub type NodeId = u64;
-
-/// Identifies a request between driver and group. The driver never reuses one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
-
-/// A write's sequence number within one process, starting at 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
 
 /// An event from the driver.
 #[derive(Debug)]

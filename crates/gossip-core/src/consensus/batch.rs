@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::{Message, MessageType};
 
-use super::api::NodeId;
+use super::ids::NodeId;
 
 /// Merges consecutive appends, up to `max_bytes` of entries in a message. The order of messages to each node is
 /// preserved.

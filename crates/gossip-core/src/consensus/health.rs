@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raft::eraftpb::{Message, MessageType};
 
-use super::api::NodeId;
 use super::group::Group;
+use super::ids::NodeId;
 use super::machine::StateMachine;
 use super::readiness::Report;
 use super::{rules, wire};
@@ -40,7 +40,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     fn was_confirmed_within(&self, id: NodeId, limit: Duration) -> bool {
-        self.readiness.was_confirmed_within(id, limit, self.now)
+        self.contacts.get(id).confirmed.is_some_and(|at| at + limit > self.now)
     }
 
     /// Whether the leader has sent nothing for the longest election timeout.
@@ -58,12 +58,12 @@ impl<M: StateMachine> Group<M> {
 
     fn is_healthy(&self, id: NodeId) -> bool {
         let required = self.readiness.required_index();
-        let keeps_up = self.raft.raft.prs().get(id).is_some_and(|progress| progress.matched >= required);
+        let keeps_up = self.raft.progress(id).is_some_and(|progress| progress.matched >= required);
         keeps_up && !self.quarantine.contains(id) && self.was_heard_within(id, self.max_delay())
     }
 
     pub(super) fn sample_commit(&mut self) {
-        self.readiness.record_commit(self.raft.raft.raft_log.committed, self.max_delay(), self.now);
+        self.readiness.record_commit(self.raft.log().committed, self.max_delay(), self.now);
     }
 
     /// Adds the times, and tells a follower whether it is healthy. Called for each message that this node sends.
@@ -75,33 +75,31 @@ impl<M: StateMachine> Group<M> {
             MessageType::MsgAppendResponse => return wire::set_time(message, self.now),
             _ => return,
         };
-        wire::set_report(message, self.readiness.report(message.to, is_behind, self.now));
+        let echo = self.contacts.get(message.to).peer_time;
+        wire::set_report(message, Report { sent: Some(self.now), echo, is_behind });
     }
 
-    /// Records what [`Self::report_health`] has added to a valid message.
-    pub(super) fn record_health(&mut self, message: &Message) {
+    /// Records the arrival of a valid message, and what [`Self::report_health`] has added to it.
+    pub(super) fn record_contact(&mut self, message: &Message) {
         if !self.members.nodes.iter().any(|member| member.id == message.from) {
             return;
         }
         let report = if rules::accepts_health_report(self.planted) { wire::report(message) } else { Report::default() };
+        let contact = self.contacts.get_mut(message.from);
+        contact.message = Some(self.now);
+        let is_newest = contact.peer_time <= report.sent;
         match message.get_msg_type() {
-            MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => {
-                self.readiness.record_report(message.from, report, self.now);
-            }
+            MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => contact.record_report(report, self.now),
             // These have waited behind entries or for the disk, so a heartbeat may have overtaken them.
-            MessageType::MsgAppend if self.readiness.is_newest(message.from, report) => {
-                self.readiness.record_report(message.from, report, self.now);
-            }
-            MessageType::MsgAppendResponse if self.readiness.is_newest(message.from, report) => {
-                self.readiness.record_time(message.from, report);
-            }
+            MessageType::MsgAppend if is_newest => contact.record_report(report, self.now),
+            MessageType::MsgAppendResponse if is_newest => contact.peer_time = report.sent,
             _ => {}
         }
     }
 
     /// Records that a leader is alive, and its commit index.
     pub(super) fn observe_leader(&mut self, message: &Message) {
-        if message.term < self.raft.raft.term {
+        if message.term < self.raft.term() {
             return;
         }
         let commit = match message.get_msg_type() {

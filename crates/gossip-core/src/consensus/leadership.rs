@@ -26,7 +26,7 @@ use timer::Timer;
 pub use types::Cause;
 pub(super) use types::{Action, Delay, Observation, Pong, Settings, View};
 
-use super::api::NodeId;
+use super::ids::NodeId;
 use crate::time::Time;
 
 /// The policy of one node.
@@ -140,7 +140,8 @@ impl Leadership {
             self.takeover.record_delay(self.commits.delay(view, &self.peers), view.now);
             return None;
         }
-        let is_heard = |leader| self.peers.was_heard_within(leader, self.settings.election_timeout / 2, view.now);
+        let is_heard =
+            |leader| self.peers.responds(leader) && view.silence(leader) <= self.settings.election_timeout / 2;
         let is_content = view.leader.is_some_and(is_heard) && self.takeover.slow_delay().is_none();
         if is_content || view.now < self.next_ping || !view.voters.contains(&view.id) {
             return None;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::api::NodeId;
 use super::codec::encode_raise;
 use super::group::Group;
+use super::ids::NodeId;
 use super::machine::StateMachine;
 use super::rules;
 use crate::ids::OpId;
@@ -78,7 +78,7 @@ impl<M: StateMachine> Group<M> {
         }
         // The proposal fails during a leadership transfer, or with too many uncommitted entries. It is retried later.
         if self.raft.propose(Vec::new(), encode_raise(next)).is_ok() {
-            self.levels.raising = self.raft.raft.raft_log.last_index();
+            self.levels.raising = self.raft.log().last_index();
         }
         self.reset_election_timeout();
     }

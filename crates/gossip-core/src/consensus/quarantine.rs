@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use raft::eraftpb::MessageType;
 
-use super::api::NodeId;
+use super::ids::NodeId;
 
 #[derive(Debug, Default)]
 pub(super) struct Quarantine {

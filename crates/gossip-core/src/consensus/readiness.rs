@@ -7,10 +7,10 @@
 //! side sends its own time, and echoes the other's. A message is never older than the time that it
 //! echoes, and its receiver can compare that with its own clock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::api::NodeId;
+use super::contacts::Contact;
 use crate::time::Time;
 
 /// The readiness fields of a message. Builds up to 0.2.0 send the default.
@@ -25,48 +25,24 @@ pub(super) struct Report {
 pub(super) struct Readiness {
     /// Recent commit indexes, with the time at which each was first seen. Healthy nodes have the first one.
     commits: VecDeque<(Time, u64)>,
-    peers: BTreeMap<NodeId, Peer>,
     /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
     pub(super) leader_commit: u64,
     /// The number of election ticks since a leader's last message.
     pub(super) silent_ticks: usize,
 }
 
-#[derive(Debug, Default)]
-struct Peer {
-    /// The last time that the peer has sent. It may decrease, because a clock starts again when its machine does.
-    time: Option<Time>,
-    /// When the peer is last known to have followed this node, or to have found it healthy.
-    confirmed: Option<Time>,
+impl Contact {
+    pub(super) fn record_report(&mut self, report: Report, now: Time) {
+        self.peer_time = report.sent;
+        self.confirmed = match report {
+            Report { sent: None, .. } => Some(now),
+            Report { is_behind: true, .. } => None,
+            Report { echo, .. } => self.confirmed.max(echo.filter(|echo| *echo <= now)),
+        };
+    }
 }
 
 impl Readiness {
-    pub(super) fn is_newest(&self, from: NodeId, report: Report) -> bool {
-        self.peers.get(&from).is_none_or(|peer| peer.time <= report.sent)
-    }
-
-    pub(super) fn record_time(&mut self, from: NodeId, report: Report) {
-        self.peers.entry(from).or_default().time = report.sent;
-    }
-
-    pub(super) fn record_report(&mut self, from: NodeId, report: Report, now: Time) {
-        let peer = self.peers.entry(from).or_default();
-        peer.time = report.sent;
-        peer.confirmed = match report {
-            Report { sent: None, .. } => Some(now),
-            Report { is_behind: true, .. } => None,
-            Report { echo, .. } => peer.confirmed.max(echo.filter(|echo| *echo <= now)),
-        };
-    }
-
-    pub(super) fn report(&self, to: NodeId, is_behind: bool, now: Time) -> Report {
-        Report { sent: Some(now), echo: self.peers.get(&to).and_then(|peer| peer.time), is_behind }
-    }
-
-    pub(super) fn was_confirmed_within(&self, id: NodeId, limit: Duration, now: Time) -> bool {
-        self.peers.get(&id).and_then(|peer| peer.confirmed).is_some_and(|at| at + limit > now)
-    }
-
     /// Records the commit index. Followers do so too, because they may become the leader.
     pub(super) fn record_commit(&mut self, commit: u64, max_delay: Duration, now: Time) {
         if self.commits.back().is_none_or(|(_, last)| *last < commit) {

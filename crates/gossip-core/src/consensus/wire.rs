@@ -17,7 +17,7 @@ use std::time::Duration;
 use raft::eraftpb::{Message, MessageType};
 use serde::{Deserialize, Serialize};
 
-use super::api::NodeId;
+use super::ids::NodeId;
 use super::leadership::{Cause, Delay, Observation, Pong};
 use super::readiness::Report;
 use super::rules;

@@ -183,6 +183,14 @@ fn no_import_cycle_ties_modules_together() {
     }
 }
 
+#[test]
+fn the_leadership_policy_is_independent_of_the_raft_group() {
+    let consensus = modules(&root().join("crates/gossip-core/src/consensus"), "crate::consensus::");
+    assert!(consensus["leadership"].contains("ids"), "{consensus:?}");
+    let cycles = cycles(&consensus);
+    assert!(cycles.iter().flatten().all(|module| module != "leadership"), "{cycles:?}");
+}
+
 /// Whether a file has nothing but declarations of public modules.
 fn only_groups_modules(file: &Path) -> bool {
     let is_declaration = |line: &str| ["//", "pub mod ", "pub(crate) mod "].iter().any(|start| line.starts_with(start));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::peers::Peers;
 use super::types::{Cause, Delay, SLOW, View, doubled, tolerated};
-use crate::consensus::api::NodeId;
+use crate::consensus::ids::NodeId;
 use crate::time::Time;
 
 /// The leader hands over when its commits have taken this much longer than tolerated, in total.

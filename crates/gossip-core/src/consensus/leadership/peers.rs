@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::types::{Pong, ROUND_TRIPS, View};
-use crate::consensus::api::NodeId;
+use crate::consensus::ids::NodeId;
 use crate::time::Time;
 
 /// The longest supported round trip. A longer one is more likely a pause, and must not delay the
@@ -16,7 +16,6 @@ pub(super) struct Peers(BTreeMap<NodeId, Peer>);
 
 #[derive(Debug, Default)]
 struct Peer {
-    heard: Time,
     /// When the latest round trip began.
     echo: Time,
     round_trip: Option<Duration>,
@@ -31,7 +30,6 @@ impl Peers {
             return;
         }
         let peer = self.0.entry(from).or_default();
-        peer.heard = view.now;
         // A repeated echo may only mean that this node's messages are lost.
         if let Some(echo) = echo.filter(|echo| peer.echo < *echo && *echo <= view.now) {
             peer.echo = echo;
@@ -51,7 +49,7 @@ impl Peers {
         self.0.retain(|id, peer| {
             peer.pong.take_if(|(_, arrived)| view.now - *arrived > timeout);
             let response_time = peer.round_trip.unwrap_or_default() * ROUND_TRIPS;
-            view.voters.contains(id) && view.now - peer.heard <= timeout + response_time.min(LONGEST_ROUND_TRIP)
+            view.voters.contains(id) && view.silence(*id) <= timeout + response_time.min(LONGEST_ROUND_TRIP)
         });
     }
 
@@ -62,10 +60,6 @@ impl Peers {
     /// The other voters that do not respond.
     pub(super) fn silent(&self, view: &View) -> impl Iterator<Item = NodeId> {
         view.voters.iter().copied().filter(|id| *id != view.id && !self.responds(*id))
-    }
-
-    pub(super) fn was_heard_within(&self, id: NodeId, time: Duration, now: Time) -> bool {
-        self.0.get(&id).is_some_and(|peer| now - peer.heard <= time)
     }
 
     /// The latest round trip to a peer, or zero if none has begun after `since`.

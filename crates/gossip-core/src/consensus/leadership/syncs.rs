@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::consensus::api::Ticket;
+use crate::consensus::ids::Ticket;
 use crate::time::Time;
 
 /// For how long a slow sync counts after it has ended. Disks that stall together do not recover together.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::peers::Peers;
 use super::types::{Cause, Delay, Pong, SLOW, Settings, View, doubled, tolerated};
-use crate::consensus::api::NodeId;
+use crate::consensus::ids::NodeId;
 use crate::time::Time;
 
 /// For how long the follower must be the better choice. Old messages also arrive after a pause, but all at once.

@@ -1,5 +1,6 @@
 use super::*;
-use crate::consensus::api::Ticket;
+use crate::consensus::contacts::Contacts;
+use crate::consensus::ids::Ticket;
 
 const TICK: u64 = 20;
 
@@ -10,6 +11,7 @@ fn ms(millis: u64) -> Duration {
 /// Node 1 of three, with a view that the test controls.
 struct Node {
     policy: Leadership,
+    contacts: Contacts,
     view: View<'static>,
 }
 
@@ -23,16 +25,28 @@ impl Node {
             adapts_timeout: true,
         };
         let now = Time::ZERO;
-        let view =
-            View { now, id: 1, voters: &[1, 2, 3], term: 1, leader, log_end: (1, 5), persisted: 5, committed: 5 };
-        let mut node = Node { policy: Leadership::new(settings, 1, now), view };
+        let view = View {
+            now,
+            id: 1,
+            voters: &[1, 2, 3],
+            contacts: const { &Contacts::NONE },
+            term: 1,
+            leader,
+            log_end: (1, 5),
+            persisted: 5,
+            committed: 5,
+        };
+        let mut node = Node { policy: Leadership::new(settings, 1, now), contacts: Contacts::NONE, view };
         node.observe(Observation::Tick);
         node.wait(10_000);
         node
     }
 
     fn observe(&mut self, observation: Observation) -> Option<Action> {
-        self.policy.observe(&self.view, observation)
+        if let Some(peer) = observation.measured_peer() {
+            self.contacts.get_mut(peer).measurement = self.view.now;
+        }
+        self.policy.observe(&View { contacts: &self.contacts, ..self.view }, observation)
     }
 
     fn wait(&mut self, millis: u64) {

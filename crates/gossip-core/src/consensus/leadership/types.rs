@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::api::{NodeId, Ticket};
+use crate::consensus::contacts::Contacts;
+use crate::consensus::ids::{NodeId, Ticket};
 use crate::time::Time;
 
 /// A leader is clearly slower than another node if it takes this many times as long. Equal nodes differ by up to a
@@ -119,6 +120,7 @@ pub(crate) struct View<'a> {
     pub(crate) now: Time,
     pub(crate) id: NodeId,
     pub(crate) voters: &'a [NodeId],
+    pub(crate) contacts: &'a Contacts,
     pub(crate) term: u64,
     pub(crate) leader: Option<NodeId>,
     /// The term and the index of the last entry.
@@ -130,6 +132,11 @@ pub(crate) struct View<'a> {
 impl View<'_> {
     pub(super) fn leads(&self) -> bool {
         self.leader == Some(self.id)
+    }
+
+    /// The time since the last observation that measured this peer.
+    pub(super) fn silence(&self, peer: NodeId) -> Duration {
+        self.now - self.contacts.get(peer).measurement
     }
 
     /// How many other voters form a majority with this node.
@@ -205,6 +212,16 @@ pub(crate) enum Observation {
     Transfer(Cause),
     /// A node asks for votes regardless of the current leader.
     ForcedElection,
+}
+
+impl Observation {
+    /// The peer whose link this observation measures. The caller records that contact first.
+    pub(crate) fn measured_peer(&self) -> Option<NodeId> {
+        match *self {
+            Self::Heartbeat { from, .. } | Self::HeartbeatResponse { from, .. } | Self::Pong { from, .. } => Some(from),
+            _ => None,
+        }
+    }
 }
 
 /// An output of the policy.
