@@ -91,6 +91,29 @@ fn benchmarks_change_no_feature_of_a_dependency() {
     assert_same_features("--edges=normal,build --features=peers");
 }
 
+#[test]
+fn test_crates_change_no_feature_of_a_shipped_program() {
+    let shipped = tree("--edges=normal --package=gossip-worker --package=gossip-scan --no-default-features");
+    let tested = tree("--edges=normal --workspace --exclude=gossip-features");
+    // The harness adds axum's own HTTP server, which the programs do not call.
+    let is_exempt = |package: &str| package.starts_with("gossip-worker ") || package.starts_with("axum ");
+    let changed: Vec<_> = shipped.difference(&tested).filter(|(package, _)| !is_exempt(package)).collect();
+    assert!(changed.is_empty(), "the tests use these with other features than `make dist`: {changed:#?}");
+}
+
+#[test]
+fn published_programs_inherit_no_lower_optimization_level() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace's manifest");
+    let levels = |profile: &str| -> BTreeMap<&str, &str> {
+        let header = format!("[profile.{profile}.package]");
+        let table = manifest.lines().skip_while(|line| *line != header).skip(1);
+        table.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(".opt-level = ")).collect()
+    };
+    let expected: BTreeMap<_, _> = levels("dev").into_keys().map(|package| (package, "3")).collect();
+    assert!(!expected.is_empty());
+    assert_eq!(levels("dist"), expected);
+}
+
 fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder of the checkout").map(|e| e.expect("an entry").path()) {
         let name = entry.file_name().and_then(|n| n.to_str()).unwrap_or_default();
