@@ -47,6 +47,9 @@ impl Backlog {
     ///
     /// # Errors
     /// [`Backlog::share`] failed or was dropped during a split, so it is unknown who owns the next batch. Release the shard.
+    ///
+    /// # Cancellation
+    /// No batch is taken.
     pub async fn take(&self) -> Result<Option<Range<u64>>, Error> {
         let mut unstarted = self.unstarted.lock().await;
         let start = unstarted.items.start;
@@ -65,6 +68,9 @@ impl Backlog {
 
     /// Splits off half of the backlog whenever the run has no free shard. `key` returns the first key of an item. Race
     /// this against your work in `tokio::select!`. The future resolves only if the lease is lost during a split.
+    ///
+    /// # Cancellation
+    /// A split may still take effect. [`Backlog::take`] then fails instead of returning its items.
     pub async fn share(&self, guard: &LeaseGuard, key: impl Fn(u64) -> Vec<u8>) -> Error {
         let mut next_split = Instant::now();
         loop {

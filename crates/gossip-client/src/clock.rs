@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
+use tokio::runtime::Handle;
 
 /// A time on the monotonic clock that a holder uses for its leases, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,6 +74,21 @@ impl Clock for SystemClock {
 
 /// A shared clock.
 pub(crate) type SharedClock = Arc<dyn Clock>;
+
+/// Reads a clock in the context of one runtime. A test's clock may use tokio's time, which differs between runtimes.
+#[derive(Debug)]
+pub(crate) struct RuntimeClock {
+    pub(crate) clock: SharedClock,
+    pub(crate) runtime: Handle,
+}
+
+impl Clock for RuntimeClock {
+    fn now(&self) -> Moment {
+        // Entering a runtime would panic while a thread exits.
+        let _entered = Handle::try_current().is_ok().then(|| self.runtime.enter());
+        self.clock.now()
+    }
+}
 
 /// Returns the time until which a holder may rely on a lease. The lease is measured from when the request was `sent`,
 /// and is shortened by the fraction `drift_margin`.

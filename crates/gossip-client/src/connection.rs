@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::transport::Channel;
@@ -31,7 +32,7 @@ impl Connection {
         Connection {
             address: address.into(),
             channel,
-            pipeline: Pipeline::default(),
+            pipeline: Pipeline::new(Handle::current()),
             probed: Mutex::default(),
             has_responded: AtomicBool::new(false),
         }

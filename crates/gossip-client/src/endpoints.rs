@@ -2,13 +2,16 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use gossip_tls::Dialer;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::transport::Endpoint;
 
+use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
 
@@ -45,6 +48,10 @@ pub(crate) struct Pool {
     dialer: Dialer,
     /// Whether any call has succeeded.
     has_succeeded: AtomicBool,
+    /// The runtime of the connections, once the client has requested a guard.
+    background: OnceLock<Handle>,
+    /// Limits the releases that are retried at once, because they accumulate during an outage.
+    pub(crate) release_retries: Semaphore,
     state: Mutex<State>,
 }
 
@@ -109,6 +116,8 @@ pub const LAST_WAIT: Duration = Duration::from_secs(1);
 /// extra connections are dropped.
 const MOST_CHANNELS: usize = 64;
 
+const MOST_RELEASE_RETRIES: usize = 64;
+
 /// How many cancelled calls are tracked, so that their late responses are recognized.
 const GIVEN_UP: usize = 1_024;
 
@@ -137,27 +146,30 @@ impl Pool {
             left: HashMap::new(),
             last_wait: LAST_WAIT,
         });
-        Ok(Pool { endpoints, connect, dialer, has_succeeded: AtomicBool::new(false), state })
+        Ok(Pool {
+            endpoints,
+            connect,
+            dialer,
+            has_succeeded: AtomicBool::new(false),
+            background: OnceLock::new(),
+            release_retries: Semaphore::new(MOST_RELEASE_RETRIES),
+            state,
+        })
     }
 
-    /// A copy that keeps the node state but not the connections, which belong to the runtime that created them.
-    pub(crate) fn afresh(&self) -> Pool {
-        let state = self.lock();
-        let state = State {
-            favourite: state.favourite.clone(),
-            channels: HashMap::new(),
-            silent: state.silent.clone(),
-            failing: HashMap::new(),
-            left: state.left.clone(),
-            ..*state
-        };
-        Pool {
-            endpoints: self.endpoints.clone(),
-            connect: self.connect,
-            dialer: self.dialer.clone(),
-            has_succeeded: AtomicBool::new(self.has_succeeded()),
-            state: Mutex::new(state),
+    /// From now on, runs the connections on the background thread, if there is one. Returns its runtime. Calls in
+    /// flight finish on their old connections.
+    pub(crate) fn move_to_background(&self) -> Option<&Handle> {
+        let mut state = self.lock();
+        if !self.is_in_background() {
+            self.background.set(background::runtime()?).ok()?;
+            state.channels.clear();
         }
+        self.background.get()
+    }
+
+    pub(crate) fn is_in_background(&self) -> bool {
+        self.background.get().is_some()
     }
 
     /// How long a runtime shutdown may still wait for a lease to be released.
@@ -252,6 +264,7 @@ impl Pool {
         if let Some(hooks) = crate::simulation::HOOKS.get() {
             return Ok(Arc::new(Connection::new(address, (hooks.connect)(&endpoint(address, self.connect)?))));
         }
+        let _entered = self.background.get().map(Handle::enter);
         Ok(Arc::new(Connection::new(address, self.dialer.connect_lazy(&endpoint(address, self.connect)?))))
     }
 

@@ -2,22 +2,18 @@
 
 use std::time::Duration;
 
-use gossip_proto::v1;
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::convert::{self, millis};
+use crate::convert;
 use crate::error::Error;
-use crate::guard::{LeaseGuard, LeaseOptions};
+use crate::guard::{LONGEST_WAIT, LeaseGuard, LeaseOptions, NoGuard, Request, Source};
 use crate::retry::Kind;
 use crate::shards::shard_page;
 use crate::types::{Consistency, Page, Read, ShardInfo};
 
 /// The run whose shards are a tenant's locks. Each has its lock's name as its metadata. The run exists only while locks do.
 pub const LOCKS: &str = "@locks";
-
-/// A longer wait would overflow a deadline.
-const LONGEST_WAIT: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// A lock that is held, or was held recently.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +63,10 @@ impl Client {
     ///
     /// # Errors
     /// `LIMIT_EXCEEDED` for a new lock at a quota; `LEVEL_TOO_LOW` below cluster level 3.
+    ///
+    /// # Cancellation
+    /// The request leaves the queue, and a lock that was granted meanwhile is released. So the call can be used with
+    /// `timeout` and `select!`. [`LeaseGuard::acquire`] has the details.
     pub async fn lock(&self, name: &str) -> Result<LeaseGuard, Error> {
         let worker = format!("process/{}", std::process::id());
         self.lock_with(name, &worker, LeaseOptions { wait: Duration::MAX, ..LeaseOptions::default() }).await
@@ -75,8 +75,11 @@ impl Client {
     /// Like [`Client::lock`], but names the holder, and waits only for [`LeaseOptions::wait`].
     ///
     /// # Errors
-    /// As for [`Client::lock`], and `LEASE_HELD` if the lock is still held after the wait. After an indefinite error the lock
-    /// may have been granted, and is left to expire.
+    /// As for [`Client::lock`], and `LEASE_HELD` if the lock is still held after the wait. If the lock was granted
+    /// despite an error, it is released.
+    ///
+    /// # Cancellation
+    /// As for [`Client::lock`].
     pub async fn lock_with(&self, name: &str, worker: &str, options: LeaseOptions) -> Result<LeaseGuard, Error> {
         self.lock_for(name, worker, options.lease, options).await
     }
@@ -86,6 +89,9 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::lock_with`].
+    ///
+    /// # Cancellation
+    /// As for [`Client::lock`].
     pub async fn lock_for(
         &self,
         name: &str,
@@ -93,24 +99,17 @@ impl Client {
         first: Duration,
         options: LeaseOptions,
     ) -> Result<LeaseGuard, Error> {
-        let total = options.wait.min(LONGEST_WAIT);
-        let end = Instant::now() + total;
+        let total_wait = options.wait.min(LONGEST_WAIT);
+        let end = Instant::now() + total_wait;
         loop {
-            let op = self.op_id();
-            let request = v1::LockRequest {
-                tenant: self.tenant(),
-                name: name.into(),
-                op_id: op.to_string(),
-                worker: worker.into(),
-                lease_ms: millis(first),
-                wait_ms: millis(total),
-                waited_ms: 0,
-            };
-            let response = self.waiting(end.saturating_duration_since(Instant::now()), request).await?;
-            match LeaseGuard::keep_first(self, LOCKS, self.grant(op, first, response)?, first, options).await {
+            let source = Source::Lock { name: name.into(), worker: worker.into(), total_wait };
+            let wait = end.saturating_duration_since(Instant::now());
+            let request = Request { first, ..Request::new(LOCKS, source, LeaseOptions { wait, ..options }) };
+            match LeaseGuard::obtain(self, request).await {
                 // The lock was granted just before an outage, or has expired since.
-                Err(error) if (error.is_lease_lost() || error.is_passing()) && Instant::now() < end => {}
-                outcome => return outcome,
+                Err(NoGuard::NotRenewed(error))
+                    if (error.is_lease_lost() || error.is_passing()) && Instant::now() < end => {}
+                outcome => return Ok(outcome?),
             }
         }
     }

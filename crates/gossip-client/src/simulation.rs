@@ -4,7 +4,8 @@ use std::sync::OnceLock;
 
 use tonic::transport::{Channel, Endpoint};
 
-/// Replaces the network and the random numbers of every client in this process.
+/// Replaces the network and the random numbers of every client in this process. All tasks then run on the
+/// caller's runtime.
 pub static HOOKS: OnceLock<Hooks> = OnceLock::new();
 
 /// The functions that a simulation supplies.

@@ -53,7 +53,8 @@ impl Client {
     /// * An error or a panic parks the shard, with the message as the reason.
     /// * A temporary client error, such as an outage, releases the shard. So does [`Shard::release`].
     /// * If the lease is about to be lost, the future of `each` is dropped before another worker can get the shard. This stops
-    ///   code only at an `.await`. Run blocking code in `tokio::task::spawn_blocking`, and have it call [`LeaseGuard::check`].
+    ///   code only at an `.await`. Blocking code does not delay renewals, but must call [`LeaseGuard::check`] itself.
+    /// * Repeated losses cause a [warning](Client::on_warning).
     ///
     /// `worker` identifies the caller, for example `host-a/1`. To process shards in parallel, call this several times.
     /// The run must have been started. The worker that finds all shards done completes the run. [`LeaseGuard::next`]
@@ -61,6 +62,10 @@ impl Client {
     ///
     /// # Errors
     /// As for [`LeaseGuard::next`], and `WRONG_RUN_KIND` for a job, whose items only `gossipctl work` can run.
+    ///
+    /// # Cancellation
+    /// The future of `each` is dropped. Its shard is released once every clone of the [`Shard`] is dropped, so give a
+    /// clone to any task or thread that works on it.
     pub async fn work<F, W>(&self, run: &str, worker: &str, each: F) -> Result<Worked, Error>
     where
         F: Fn(Shard) -> W,
@@ -72,6 +77,9 @@ impl Client {
     /// Like [`Client::work`], with custom lease options.
     ///
     /// # Errors
+    /// As for [`Client::work`].
+    ///
+    /// # Cancellation
     /// As for [`Client::work`].
     pub async fn work_with<F, W>(
         &self,
@@ -92,7 +100,6 @@ impl Client {
                 match self.refuse_job(run).await {
                     Ok(()) => is_checked = true,
                     Err(error) => {
-                        // If the release fails, the lease is left to expire.
                         let _ = guard.release().await;
                         if !error.is_passing() {
                             return Err(error);
@@ -138,7 +145,7 @@ impl Shard {
         &self.guard.lease().shard
     }
 
-    /// The shard's key range.
+    /// The shard's key range as it was granted.
     pub fn range(&self) -> &Range {
         self.guard.range()
     }
@@ -148,11 +155,16 @@ impl Shard {
         self.guard.grant().cursor.as_ref()
     }
 
-    /// The part of the range after the cursor. You can pass it to `BTreeMap::range`.
+    /// The part of the range after the cursor, without the keys that [`Shard::guard`] has split off so far. You can
+    /// pass it to `BTreeMap::range`.
     pub fn todo(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
-        let Range { start, end } = self.range();
-        let from = self.cursor().map_or(Bound::Included(&start[..]), |cursor| Bound::Excluded(&cursor.key[..]));
-        (from, if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(&end[..]) })
+        let start = &self.range().start[..];
+        let from = self.cursor().map_or(Bound::Included(start), |cursor| Bound::Excluded(&cursor.key[..]));
+        match self.guard.current_end() {
+            // The shard was replaced by its parts. `BTreeMap::range` would panic at an end before the cursor.
+            Some(end) if end == start => (Bound::Included(start), Bound::Excluded(start)),
+            end => (from, end.map_or(Bound::Unbounded, Bound::Excluded)),
+        }
     }
 
     /// Whether this key is still to be processed: [`Shard::todo`] contains it.
@@ -164,6 +176,9 @@ impl Shard {
     ///
     /// # Errors
     /// `CURSOR_REGRESSION`, `CURSOR_OUT_OF_RANGE`, or the lease is lost.
+    ///
+    /// # Cancellation
+    /// As for [`LeaseGuard::checkpoint`].
     pub async fn checkpoint(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
         let client = self.guard.client();
         self.guard.checkpoint(client.op_id(), Cursor::at(key.as_ref())).await.map(|_| ())
@@ -177,6 +192,9 @@ impl Shard {
     ///
     /// # Errors
     /// `keys` is not sorted by bytes or has duplicates, `each` failed, or the lease is lost.
+    ///
+    /// # Cancellation
+    /// The future of `each` is dropped. A checkpoint or a split may still take effect, so release the shard.
     pub async fn for_each<'a, K, F, W>(&self, keys: &'a [K], mut each: F) -> Result<(), Failure>
     where
         K: AsRef<[u8]>,
@@ -196,6 +214,10 @@ impl Shard {
                     return Ok(self.release().await?);
                 }
                 let key = &keys[batch.start as usize];
+                // `each` may have split the shard.
+                if !self.needs(key) {
+                    break;
+                }
                 each(key).await?;
                 self.checkpoint(key).await?;
             }
@@ -212,6 +234,9 @@ impl Shard {
     ///
     /// # Errors
     /// As for [`Client::release`].
+    ///
+    /// # Cancellation
+    /// As for [`LeaseGuard::give_back`].
     pub async fn release(&self) -> Result<(), Error> {
         self.guard.give_back().await?;
         sleep(AFTER_RELEASE).await;
@@ -228,16 +253,18 @@ impl Shard {
         W: Future<Output = Result<(), Failure>>,
     {
         let guard = &self.guard;
+        let work = catch_panic(async { each(self.clone()).await });
         let outcome = tokio::select! {
-            outcome = catch_panic(async { each(self.clone()).await }) => outcome,
-            () = lease_lost(guard) => return Ok(End::Left),
+            biased;
+            () = lease_lost(guard) => None,
+            outcome = guard.run_checked(work, |lost| lost != Lost::Finished) => outcome,
         };
+        let Some(outcome) = outcome else { return Ok(End::Left) };
         let (finish, end) = match outcome {
             // The lease is lost, or the callback has released or finished the shard.
             _ if guard.check().is_err() => return Ok(End::Left),
             Ok(()) => (Finish::Complete, End::Completed),
             Err(failure) if is_transient(&*failure) => {
-                // If the release also fails, the lease is left to expire.
                 let _ = self.release().await;
                 return Ok(End::Left);
             }

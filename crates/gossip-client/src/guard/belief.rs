@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::clock::{Moment, SharedClock};
 use crate::error::Error;
+use crate::reason::Reason;
 
 /// Why you can no longer rely on a guard's lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,17 @@ pub enum Lost {
     Refused(Error),
     /// This guard released the lease or ended the shard.
     Finished,
+}
+
+impl Lost {
+    /// Whether the lease ran out, rather than being ended with its shard or run.
+    pub(super) fn is_expiry(&self) -> bool {
+        match self {
+            Lost::Unconfirmed => true,
+            Lost::Refused(error) => matches!(error.kind(), Reason::LeaseExpired | Reason::FenceMismatch),
+            Lost::Finished => false,
+        }
+    }
 }
 
 impl fmt::Display for Lost {
@@ -40,8 +52,8 @@ pub(crate) struct LeaseValidity {
     lost: watch::Sender<Option<Lost>>,
     /// The number of in-flight calls that end the lease if they succeed.
     ending: AtomicUsize,
-    /// Whether the release of a valid lease was started and has not returned. Its caller may have cancelled it.
-    is_releasing: AtomicBool,
+    /// Makes the renewal task read the clock before its timer fires.
+    pub(crate) clock_advanced: Notify,
     /// A lock that prevents the lease from being extended after it is lost.
     turn: Mutex<()>,
 }
@@ -54,7 +66,7 @@ impl LeaseValidity {
             until: AtomicU64::new(until.as_nanos()),
             lost,
             ending: AtomicUsize::new(0),
-            is_releasing: AtomicBool::new(false),
+            clock_advanced: Notify::new(),
             turn: Mutex::new(()),
         }
     }
@@ -102,21 +114,6 @@ impl LeaseValidity {
 
     pub(crate) fn is_ending(&self) -> bool {
         self.ending.load(Ordering::Acquire) > 0
-    }
-
-    /// Stops all reliance on the lease, before its release is sent.
-    pub(crate) fn begin_release(&self) {
-        self.is_releasing.fetch_or(self.check().is_ok(), Ordering::AcqRel);
-        self.lose(Lost::Finished);
-    }
-
-    pub(crate) fn end_release(&self) {
-        self.is_releasing.store(false, Ordering::Release);
-    }
-
-    /// Whether a guard that is dropped now must release the lease.
-    pub(crate) fn needs_release(&self) -> bool {
-        self.check().is_ok() || self.is_releasing.load(Ordering::Acquire)
     }
 
     pub(crate) async fn lost(&self) -> Lost {

@@ -30,6 +30,9 @@ impl LeaseGuard {
     ///
     /// # Errors
     /// Any error that a retry cannot fix.
+    ///
+    /// # Cancellation
+    /// As for [`LeaseGuard::complete`].
     pub async fn finish(&self, how: Finish) -> Result<bool, Error> {
         let op = self.client.op_id();
         let how = match how {

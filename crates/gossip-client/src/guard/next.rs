@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossip_proto::errors::Again;
 use tokio::time::{Instant, sleep};
 
-use super::{LeaseGuard, LeaseOptions};
+use super::{LeaseGuard, LeaseOptions, Request};
 use crate::client::Client;
 use crate::error::Error;
 use crate::reason::Reason;
@@ -29,6 +29,9 @@ impl LeaseGuard {
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`, `RUN_NOT_STARTED`, `INVALID_ARGUMENT`, or the last error of a longer outage.
+    ///
+    /// # Cancellation
+    /// As for [`LeaseGuard::acquire`].
     pub async fn next(
         client: &Client,
         run: &str,
@@ -36,18 +39,21 @@ impl LeaseGuard {
         options: LeaseOptions,
     ) -> Result<Option<LeaseGuard>, Error> {
         let mut outage: Option<Instant> = None;
-        let mut op = client.op_id();
         let mut wait = Duration::ZERO;
         loop {
-            let claimed = match client.claim(op, run, worker, options.lease, wait).await {
-                Ok(grant) => LeaseGuard::keep(client, run, grant, options).await.map(Some),
+            let failing_since = outage.unwrap_or_else(Instant::now);
+            let retry_for = LONGEST_OUTAGE.saturating_sub(failing_since.elapsed());
+            let request = Request { retry_for, ..Request::claim(run, worker, LeaseOptions { wait, ..options }) };
+            let claimed = match LeaseGuard::obtain(client, request).await.map_err(Error::from) {
+                Ok(guard) => Ok(Some(guard)),
                 Err(error) if error.kind() == Reason::NoShardFree => finished(client, run).await.map(|()| None),
                 Err(error) => Err(error),
             };
             let error = match claimed {
                 Ok(Some(guard)) => return Ok(Some(guard)),
                 Ok(None) => {
-                    (outage, wait, op) = (None, QUEUE_TIME, client.op_id());
+                    outage = None;
+                    wait = QUEUE_TIME;
                     continue;
                 }
                 Err(error) => error,
@@ -55,7 +61,7 @@ impl LeaseGuard {
             match error.kind() {
                 Reason::RunEnded => return Ok(None),
                 // The lease was granted during an outage, and has expired since.
-                _ if error.is_lease_lost() && error.kind() != Reason::RunNotFound => op = client.op_id(),
+                _ if error.is_lease_lost() && error.kind() != Reason::RunNotFound => {}
                 // Credentials that worked before may be about to be renewed.
                 Reason::Unauthenticated
                     if client.pool().has_succeeded()
@@ -64,8 +70,7 @@ impl LeaseGuard {
                     sleep(PAUSE).await;
                 }
                 _ if error.again() == Again::No => return Err(error),
-                // Keep the op id: if the claim took effect, the retry gets its response.
-                _ if outage.get_or_insert_with(Instant::now).elapsed() < LONGEST_OUTAGE => sleep(PAUSE).await,
+                _ if outage.get_or_insert(failing_since).elapsed() < LONGEST_OUTAGE => sleep(PAUSE).await,
                 _ => return Err(error),
             }
         }

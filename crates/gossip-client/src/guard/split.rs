@@ -75,6 +75,9 @@ impl LeaseGuard {
     ///
     /// # Errors
     /// The lease is lost, or the outcome is still unknown. Stop working on the shard.
+    ///
+    /// # Cancellation
+    /// The split may still take effect without the guard's knowledge. Release the shard.
     pub async fn split_off(&self, at: Vec<u8>) -> Result<bool, Error> {
         let op = self.client.op_id();
         let mut definite = true;

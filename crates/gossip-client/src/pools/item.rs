@@ -68,6 +68,9 @@ impl Item {
     ///
     /// # Errors
     /// `LIMIT_EXCEEDED`, or the lease is lost.
+    ///
+    /// # Cancellation
+    /// The worker sends the last cursor again before it releases the item.
     pub async fn save(&self, cursor: impl Into<Vec<u8>>) -> Result<(), Error> {
         let number = self.0.saves.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         let cursor =
@@ -93,6 +96,9 @@ impl Item {
     ///
     /// # Errors
     /// The lease is lost.
+    ///
+    /// # Cancellation
+    /// The report may still take effect.
     pub async fn report(&self, reason: &str) -> Result<(), Error> {
         self.send_report(reason, !reason.is_empty()).await
     }
@@ -101,6 +107,9 @@ impl Item {
     ///
     /// # Errors
     /// The lease is lost.
+    ///
+    /// # Cancellation
+    /// The report may still take effect.
     pub async fn report_and_keep(&self, reason: &str) -> Result<(), Error> {
         self.send_report(reason, false).await
     }

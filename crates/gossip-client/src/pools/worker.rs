@@ -14,11 +14,11 @@ use super::failover::{Failover, Survey};
 use super::item::Item;
 use crate::client::Client;
 use crate::error::Error;
-use crate::guard::{LeaseGuard, LeaseOptions};
+use crate::guard::{LeaseGuard, LeaseOptions, NoGuard, Request};
 use crate::reason::Reason;
-use crate::types::{Consistency, PoolInfo, RunStatus};
+use crate::types::{Consistency, Cursor, PoolInfo, RunStatus};
 
-/// How often the pool is read, and how long a claim queues. A claim is never cancelled, because its grant could be lost.
+/// How often the pool is read, and how long a claim queues.
 const POLL: Duration = Duration::from_millis(250);
 
 /// In a large pool, each member adds this to the time between reads.
@@ -69,6 +69,10 @@ impl Client {
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`, `WRONG_RUN_KIND`, `INVALID_ARGUMENT`, `FORBIDDEN`, or any error of the first request.
+    ///
+    /// # Cancellation
+    /// The futures of `each` are dropped without notice, and the membership expires. An item is released once every
+    /// clone of it is dropped. Use `shutdown` to let the work save its cursors.
     pub async fn work_pool<W: Future<Output = ()>>(
         &self,
         run: &str,
@@ -202,19 +206,11 @@ impl Member<'_> {
     /// Claims one item. `None` if none is free at the moment.
     async fn claim(self) -> Result<Option<LeaseGuard>, Error> {
         let Member { client, run, worker, options, .. } = self;
-        // Keep the op id: if the claim took effect, the retry gets its response.
-        let op = client.op_id();
-        let error = match self.until_answered(|| client.claim(op, run, worker, options.lease.lease, POLL)).await {
-            Ok(grant) => {
-                let lease = grant.lease.clone();
-                let guard = LeaseGuard::keep(client, run, grant, options.lease).await;
-                if guard.as_ref().is_err_and(Error::is_passing) {
-                    let _ = self.until_answered(|| client.release(client.op_id(), run, &lease)).await;
-                }
-                return Ok(guard.ok());
-            }
-            Err(error) if error.kind() == Reason::NoShardFree => return Ok(None),
-            Err(error) => error,
+        let request = Request::claim(run, worker, LeaseOptions { wait: POLL, ..options.lease });
+        let error = match LeaseGuard::obtain(client, request).await {
+            Ok(guard) => return Ok(Some(guard)),
+            Err(NoGuard::NotGranted(error)) if error.kind() != Reason::NoShardFree => error,
+            Err(_) => return Ok(None),
         };
         // These must not stop the items that are running.
         if error.is_passing() || matches!(error.kind(), Reason::LimitExceeded | Reason::Unauthenticated) {
@@ -231,30 +227,30 @@ impl Member<'_> {
             guard.lost().await;
             sleep(guard.believed_until().since(guard.client().now())).await;
         };
+        let work = async { each(item.clone()).await };
+        let has_expired = |_| guard.client().now() >= guard.believed_until();
         tokio::select! {
             biased;
             () = expiry => {}
-            () = each(item.clone()) => drop(tokio::time::timeout(PAUSE, item.stopping()).await),
+            _ = guard.run_checked(work, has_expired) => drop(tokio::time::timeout(PAUSE, item.stopping()).await),
         }
         item.stop();
-        // Leases do not age during an outage, so one that this worker has given up may be live afterwards. If it is not,
-        // the service rejects both requests.
         if let Some(cursor) = item.take_unsaved() {
-            let op = self.client.op_id();
-            let _ = self.until_answered(|| self.client.checkpoint(op, self.run, guard.lease(), cursor.clone())).await;
+            self.save_last(guard, cursor).await;
         }
-        let _ = self.until_answered(|| guard.give_back()).await;
+        let _ = guard.give_back().await;
         number
     }
 
-    /// Repeats a call until the service accepts or rejects it, or the worker leaves.
-    async fn until_answered<T, F: Future<Output = Result<T, Error>>>(self, call: impl Fn() -> F) -> Result<T, Error> {
-        loop {
-            match call().await {
-                Err(error) if error.kind() == Reason::NoShardFree => return Err(error),
-                Err(error) if error.is_passing() && !self.is_leaving.load(Ordering::Relaxed) => sleep(POLL).await,
-                outcome => return outcome,
-            }
+    /// Repeats a checkpoint until it is answered, or the worker leaves. Leases do not age during an outage, so one that
+    /// this worker has given up may be live afterwards.
+    async fn save_last(self, guard: &LeaseGuard, cursor: Cursor) {
+        let op = self.client.op_id();
+        while let Err(error) = self.client.checkpoint(op, self.run, guard.lease(), cursor.clone()).await
+            && error.is_passing()
+            && !self.is_leaving.load(Ordering::Relaxed)
+        {
+            sleep(POLL).await;
         }
     }
 }

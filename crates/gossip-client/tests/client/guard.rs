@@ -14,10 +14,10 @@ const NOTICE: Duration = Duration::from_millis(10);
 const OPTIONS: LeaseOptions = LeaseOptions { lease: LEASE, wait: Duration::ZERO, every: None, notice: Some(NOTICE) };
 
 #[derive(Clone, Debug, Default)]
-struct Set(Arc<AtomicU64>);
+pub(crate) struct Set(Arc<AtomicU64>);
 
 impl Set {
-    fn to(&self, moment: Moment) {
+    pub(crate) fn to(&self, moment: Moment) {
         self.0.store(moment.as_nanos(), Ordering::Release);
     }
 

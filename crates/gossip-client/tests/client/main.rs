@@ -9,6 +9,7 @@ mod guard;
 mod guard_retries;
 mod late_answers;
 mod old_node;
+mod owner;
 mod released;
 mod support;
 mod work;

@@ -92,7 +92,7 @@ async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Fai
             continue;
         }
         let next = shard::process(cx, &guard, runner).await;
-        // The lease may still be live even if the guard considers it lost. If the release fails, the lease expires.
+        // The next step may acquire this shard again, or wait for another worker to take it.
         if guard.check() != Err(Lost::Finished) {
             let _ = guard.give_back().await;
         }

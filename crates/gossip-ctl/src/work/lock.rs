@@ -28,6 +28,7 @@ const SILENT_WAIT: Duration = Duration::from_secs(1);
 /// Call it before the process starts any thread: see [`Signals::new`].
 pub(crate) async fn lock(client: &Client, args: &Lock) -> Result<(), Failure> {
     let mut signals = Signals::new(stop_signals().chain([Signal::SIGUSR1, Signal::SIGUSR2])).map_err(failed)?;
+    let client = &client.on_warning(warn);
     let guard = tokio::select! {
         guard = acquire(client, args) => guard.map_err(|error| not_locked(args, error))?,
         signal = stop_signal(&mut signals) => return Err(Failure::interrupted_by(signal)),
@@ -97,7 +98,6 @@ async fn acquire(client: &Client, args: &Lock) -> Result<LeaseGuard, Error> {
         if guard.remaining() > args.lease.min(first_lease) / 3 + worker::notice(args.lease) {
             return Ok(guard);
         }
-        // If the release fails, the lease is left to expire.
         let _ = guard.release().await;
         let message = "the cluster responded too slowly for this --lease";
         if started.elapsed() >= wait {

@@ -101,7 +101,6 @@ async fn process(
     Ok(Some(backoff(FIRST_BACKOFF, failures.get())))
 }
 
-/// Releases the lease. If the request fails, the lease is left to expire.
 async fn release(worker: &Worker, guard: &LeaseGuard) {
     let error = guard.give_back().await.err().map(|error| error.to_string());
     log_outcome(worker, guard, "released", &error.unwrap_or_default());

@@ -39,6 +39,8 @@ pub(super) struct Worker {
 impl Worker {
     pub(super) fn new(client: Client, json: bool, args: Work, shutdown: Shutdown) -> Worker {
         let name = name(args.worker.as_deref());
+        let run = args.run.clone();
+        let client = client.on_warning(move |text| log(json, &notice_report(&run, text)));
         Worker { client, name, args, shutdown, json }
     }
 

@@ -1,13 +1,15 @@
 //! A lease guard with three real nodes. It keeps its lease when the leader is killed, and reports the loss when all nodes are
 //! killed.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::time::Duration;
 
-use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Lost, Options, ShardSpec};
+use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Lost, Options, Shard, ShardSpec};
 use nix::sys::signal::Signal;
 use tokio::time::{sleep, timeout};
 
-use crate::kit::{Cluster, Node, TEST_TIMEOUT};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT};
 
 const LEASE: Duration = Duration::from_secs(5);
 
@@ -96,4 +98,57 @@ async fn calls_cancelled_while_a_node_is_paused_do_not_affect_others_on_the_conn
     node.signal(Signal::SIGCONT);
     client.release(client.op_id(), "r", &held.lease).await.unwrap();
     assert_eq!(queued.await.unwrap().unwrap().lease.worker, "x");
+}
+
+#[tokio::test]
+async fn blocking_the_only_runtime_thread_does_not_stop_renewals() {
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.prepare(1).await;
+    let client = &cluster.client;
+    let options = LeaseOptions { every: Some(Duration::from_millis(300)), ..LeaseOptions::lease(TEST_TIMEOUT) };
+    let guard = LeaseGuard::claim(client, RUN, "w", options).await.unwrap();
+    // These calls open the pipeline stream that the renewals then use.
+    for key in ["a", "b", "c"] {
+        guard.checkpoint(client.op_id(), Cursor::at(key)).await.unwrap();
+    }
+    let target = guard.believed_until().after(Duration::from_secs(1));
+    while guard.believed_until() < target {
+        assert_eq!(guard.check(), Ok(()));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[tokio::test]
+async fn a_shard_does_not_need_the_keys_that_its_holder_has_split_off() {
+    const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.prepare(1).await;
+    let client = &cluster.client;
+    let keys = BTreeSet::from(KEYS.map(|key| key.as_bytes().to_vec()));
+    let processed = Mutex::new(Vec::new());
+    let each = async |shard: Shard| {
+        let todo = || keys.range::<[u8], _>(shard.todo()).count();
+        if shard.name() == "s0" {
+            let first = client.op_id();
+            for (op, at) in [(first, "f"), (client.op_id(), "e"), (first, "f")] {
+                shard.guard().split_residual(op, at.into()).await?;
+            }
+            assert_eq!((todo(), shard.needs("e"), shard.range().end.len()), (4, false, 0));
+            shard.guard().split_replace(client.op_id(), vec!["d".into()]).await?;
+            assert_eq!(todo(), 0);
+            processed.lock().unwrap().push("replaced");
+        }
+        let process = async |key: &&'static str| {
+            processed.lock().unwrap().push(*key);
+            if *key == "a" {
+                shard.guard().split_off("b".into()).await?;
+            }
+            Ok(())
+        };
+        shard.for_each(&KEYS, process).await
+    };
+    timeout(TEST_TIMEOUT, client.work(RUN, "w", each)).await.expect("a shard was parked").unwrap();
+    let mut processed = processed.into_inner().unwrap();
+    processed.sort_unstable();
+    assert_eq!(processed, [&KEYS[..], &["replaced"]].concat());
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use gossip_client::{Client, LOCKS, LeaseOptions, Reason};
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::time::{sleep, timeout};
 
 use crate::kit::{Cluster, TEST_TIMEOUT, until};
 
@@ -68,4 +69,29 @@ async fn the_lock_of_a_crashed_holder_passes_to_a_waiter_and_cannot_be_taken_oth
     assert_eq!((cancelled.kind(), claimed.kind()), (Reason::InvalidArgument, Reason::InvalidArgument));
     let new = client.lock("l").await.unwrap();
     assert!(old.check().is_err() && new.lease().fence > old.lease().fence);
+}
+
+#[tokio::test]
+async fn a_cancelled_call_leaves_the_queue_and_never_keeps_the_lock() {
+    let cluster = Cluster::start(1, &[]).await;
+    let client = cluster.client_with_long_attempts();
+    let options = LeaseOptions { wait: TEST_TIMEOUT, ..LeaseOptions::lease(10 * TEST_TIMEOUT) };
+    let lock = async || client.lock_with(NAME, "w", options).await.unwrap();
+    let (mut holder, place) = gossip_client::with_place(lock()).await;
+    assert!(place.is_some());
+    tokio::select! {
+        _ = lock() => panic!("two holders"),
+        () = wait_for_waiters(&cluster, 1) => {}
+    }
+    wait_for_waiters(&cluster, 0).await;
+
+    // The cancellations fall before, during and after the grant.
+    for millis in 0..20 {
+        let release = async {
+            sleep(Duration::from_millis(5)).await;
+            drop(holder);
+        };
+        drop(tokio::join!(release, timeout(Duration::from_millis(millis), lock())));
+        holder = lock().await;
+    }
 }

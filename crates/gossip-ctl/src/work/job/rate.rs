@@ -67,7 +67,6 @@ pub(super) async fn grant_starts(worker: &Worker, limit: Option<&RateLimit>) -> 
         match worker.client.lock_with(&name, &worker.name, options).await {
             Ok(guard) => {
                 unserved = take_turn(&guard, interval, waiter, &mut waiters).await;
-                // If the release fails, the lease expires.
                 let _ = guard.release().await;
             }
             Err(error) => drop(waiter.send(Err(error))),

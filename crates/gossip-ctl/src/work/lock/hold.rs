@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use gossip_client::clock::Moment;
 use gossip_client::{DRIFT_MARGIN, Error, LeaseGuard};
 use nix::sys::signal::Signal;
@@ -16,9 +17,6 @@ use crate::work::signals::Signals;
 
 /// A shorter first lease would leave too little time for its renewal.
 const SHORTEST_FIRST_LEASE: Duration = Duration::from_secs(6);
-
-/// How long to try to release a lost lock. The cluster has probably stopped responding.
-const LOST_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn first_lease(args: &Lock) -> Duration {
     args.hold_at_least.map_or(args.lease, |hold| hold.max(args.lease.min(SHORTEST_FIRST_LEASE)))
@@ -60,8 +58,8 @@ impl<'a> Hold<'a> {
         }
         match self.guard.check() {
             Ok(()) => self.guard.give_back().await,
-            // The lease may still be live.
-            Err(_) => timeout(LOST_RELEASE_TIMEOUT, self.guard.give_back()).await.unwrap_or(Ok(())),
+            // The cluster has probably stopped responding, so the release is only started here.
+            Err(_) => self.guard.give_back().now_or_never().unwrap_or(Ok(())),
         }
     }
 }

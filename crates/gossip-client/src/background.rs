@@ -1,0 +1,34 @@
+//! The thread that renews and releases the leases of all clients in the process. Callers cannot block it.
+
+use std::future::pending;
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread;
+
+use tokio::runtime::{Builder, Handle};
+
+/// The thread's runtime, which starts on first use. It is `None` in a simulation, and while the system refuses another
+/// thread. The caller's runtime is used then.
+pub(crate) fn runtime() -> Option<Handle> {
+    static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
+    #[cfg(feature = "unstable-simulation")]
+    if crate::simulation::HOOKS.get().is_some() {
+        return None;
+    }
+    let mut runtime = RUNTIME.lock().unwrap_or_else(PoisonError::into_inner);
+    if runtime.is_none() {
+        *runtime = start();
+    }
+    runtime.clone()
+}
+
+fn start() -> Option<Handle> {
+    let (started, handle) = mpsc::channel();
+    let run = move || {
+        if let Ok(runtime) = Builder::new_current_thread().enable_all().build() {
+            let _ = started.send(runtime.handle().clone());
+            runtime.block_on(pending::<()>());
+        }
+    };
+    thread::Builder::new().name("gossip-leases".into()).spawn(run).ok()?;
+    handle.recv().ok()
+}

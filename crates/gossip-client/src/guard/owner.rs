@@ -1,0 +1,269 @@
+//! The task that owns a lease, from its request until its release is answered.
+//!
+//! The task requests the lease and renews it, until the caller's [`Owner`] handle ends that. It then releases the
+//! lease. If the request was still unanswered, it first repeats the op id to learn whether there is one.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use super::belief::{LeaseValidity, Lost};
+use super::exit::{self, Releasing};
+use super::keeper::{Timing, keep};
+use super::request::{NoGuard, Request, Source};
+use crate::client::Client;
+use crate::clock::{Moment, RuntimeClock};
+use crate::endpoints::Pool;
+use crate::error::{Error, TRANSPORT};
+use crate::opid::OpId;
+use crate::options::Options;
+use crate::place::{self, LogPlace, with_place};
+use crate::reason::Reason;
+use crate::types::{Grant, LeaseRef};
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// The time that a node gets to remove a cancelled request from its queue.
+const CANCELLATION_TIME: Duration = Duration::from_millis(50);
+
+/// How long a release is retried. Without a limit, tasks for a cluster that no longer exists would accumulate.
+const LONGEST_RELEASE: Duration = Duration::from_secs(60 * 60);
+
+/// The most renewals before a guard is returned. Each may be answered too late to be of use.
+const FIRST_RENEWALS: usize = 3;
+
+/// The caller's handle to the task. Dropping it releases the lease.
+#[derive(Debug)]
+pub(super) struct Owner {
+    pub(super) release_op: OpId,
+    pool: Arc<Pool>,
+    /// The caller's runtime.
+    runtime: Handle,
+    release: Mutex<Option<oneshot::Sender<Release>>>,
+}
+
+#[derive(Debug)]
+struct Release {
+    not_before: Moment,
+    releasing: Releasing,
+}
+
+#[derive(Debug)]
+pub(super) struct Held {
+    pub(super) grant: Grant,
+    pub(super) belief: Arc<LeaseValidity>,
+}
+
+type Reply = (Result<Held, NoGuard>, Option<LogPlace>);
+
+impl Owner {
+    /// Starts the task, and waits for its lease.
+    pub(super) async fn start(client: &Client, request: Request) -> Result<(Owner, Held), NoGuard> {
+        let (reply, replied) = oneshot::channel();
+        let owner = Owner::spawn(client, request, reply);
+        let panicked = |_| NoGuard::NotGranted(Error::own(TRANSPORT, false, "the lease's background task has stopped"));
+        let (held, place) = replied.await.map_err(panicked)?;
+        if place.is_some() || held.is_err() {
+            place::note(place);
+        }
+        Ok((owner, held?))
+    }
+
+    fn spawn(client: &Client, request: Request, reply: oneshot::Sender<Reply>) -> Owner {
+        let runtime = Handle::current();
+        let clock = RuntimeClock { clock: client.options().clock.clone(), runtime: runtime.clone() };
+        let release_op = client.op_id();
+        let lease = match &request.source {
+            Source::Granted(grant) => Some(grant.lease.clone()),
+            _ => None,
+        };
+        let task = Task {
+            client: client.with_options(client.options().clone().clock(clock)),
+            timing: request.options.timing(request.first),
+            request,
+            request_op: client.op_id(),
+            release_op,
+            open_attempts: Arc::default(),
+            lease,
+        };
+        let (release, released) = oneshot::channel();
+        let pool = client.pool().clone();
+        pool.move_to_background().unwrap_or(&runtime).spawn(task.run(reply, released));
+        Owner { release_op, pool, runtime, release: Mutex::new(Some(release)) }
+    }
+
+    /// Has the task release the lease now.
+    pub(super) fn release(&self) {
+        self.release_at(Moment::from_nanos(0));
+    }
+
+    /// Has the task stop renewing, and release the lease at this time. Only a handle's first instruction counts.
+    pub(super) fn release_at(&self, not_before: Moment) {
+        let Some(task) = self.take_sender() else { return };
+        let (releasing, delay) = exit::delay(self.pool.clone(), &self.runtime);
+        let _ = task.send(Release { not_before, releasing });
+        self.runtime.spawn(delay.until_released());
+    }
+
+    /// Ends the task without a release.
+    pub(super) fn stop(&self) {
+        self.take_sender();
+    }
+
+    fn take_sender(&self) -> Option<oneshot::Sender<Release>> {
+        self.release.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Leaves the release to the task if the caller's own attempt is cancelled or unanswered.
+pub(super) struct ReleaseOnDrop<'a>(pub(super) &'a Owner);
+
+impl Drop for ReleaseOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.release();
+    }
+}
+
+struct Task {
+    client: Client,
+    request: Request,
+    timing: Timing,
+    request_op: OpId,
+    release_op: OpId,
+    /// The number of the request's attempts that may have taken effect.
+    open_attempts: Arc<AtomicUsize>,
+    lease: Option<LeaseRef>,
+}
+
+impl Task {
+    async fn run(mut self, reply: oneshot::Sender<Reply>, released: oneshot::Receiver<Release>) {
+        let hold = async {
+            self.hold(reply).await;
+            // Work may still be running under a lost lease, so only the caller can start the release.
+            pending().await
+        };
+        let release = tokio::select! {
+            biased;
+            release = released => release,
+            never = hold => never,
+        };
+        let Ok(Release { not_before, mut releasing }) = release else { return };
+        tokio::select! {
+            biased;
+            () = self.release(not_before) => {}
+            () = releasing.abandoned() => {}
+            () = sleep(LONGEST_RELEASE) => {}
+        }
+    }
+
+    /// Obtains the lease, and renews it until it is lost.
+    async fn hold(&mut self, reply: oneshot::Sender<Reply>) {
+        let (outcome, place) = with_place(self.obtain()).await;
+        let held = outcome.as_ref().ok().map(|held| (held.grant.lease.clone(), held.belief.clone()));
+        let _ = reply.send((outcome, place));
+        let Some((lease, belief)) = held else { return };
+
+        // Try a second node before the next renewal is due. A renewal may take longer, because a slow commit still
+        // extends the lease.
+        let Options { deadline, attempt, drift_margin, .. } = *self.client.options();
+        let client = &self.client.with_times(deadline, attempt.min(self.timing.every / 2));
+        let Request { ref run, first, options, .. } = self.request;
+        let lease = &lease;
+        let renew =
+            |now| async move { Ok(client.renew(OpId::rising(now), run, lease, options.lease).await?.believed_until) };
+        // Count from when the lease was requested. After a slow response, less than `every` may be left of it.
+        let requested = belief.until().before(first.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0)));
+        let first_interval = if first < options.lease { self.timing.every.min(first / 3) } else { self.timing.every };
+        let due = requested.min(client.now()).after(first_interval);
+        keep(belief, self.timing, due, renew).await;
+    }
+
+    async fn obtain(&mut self) -> Result<Held, NoGuard> {
+        let grant = self.send_request().await.map_err(NoGuard::NotGranted)?;
+        self.lease = Some(grant.lease.clone());
+        let belief = Arc::new(LeaseValidity::new(self.client.options().clock.clone(), grant.believed_until));
+        match self.renew_if_late(&grant.lease, &belief).await {
+            Ok(()) => {}
+            Err(error) if error.is_lease_lost() => belief.lose(Lost::Refused(error)),
+            Err(error) => return Err(NoGuard::NotRenewed(error)),
+        }
+        Ok(Held { grant, belief })
+    }
+
+    async fn send_request(&self) -> Result<Grant, Error> {
+        let client = self.client.counting_open_attempts(self.open_attempts.clone());
+        let started = Instant::now();
+        loop {
+            match self.request.send(&client, self.request_op, self.request.options.wait).await {
+                Err(error) if error.is_passing() && started.elapsed() < self.request.retry_for => {
+                    sleep(RETRY_DELAY).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// A lease is timed from its request, so little or nothing may be left of it after queueing.
+    async fn renew_if_late(&self, lease: &LeaseRef, belief: &LeaseValidity) -> Result<(), Error> {
+        let Request { ref run, first, .. } = self.request;
+        let remaining = || belief.until().since(belief.now());
+        if remaining() >= self.timing.notice.max(first * 2 / 3) {
+            return Ok(());
+        }
+        for _ in 0..FIRST_RENEWALS {
+            let renewal = self.client.renew(self.client.op_id(), run, lease, first).await?;
+            belief.extend(renewal.believed_until);
+            if remaining() > self.timing.notice {
+                return Ok(());
+            }
+        }
+        belief.lose(Lost::Unconfirmed);
+        Ok(())
+    }
+
+    async fn release(&self, not_before: Moment) {
+        let Some(lease) = self.find_lease().await else { return };
+        while self.client.now() < not_before {
+            sleep(not_before.since(self.client.now()).min(RETRY_DELAY)).await;
+        }
+        let _ = self.until_answered(|| self.client.release(self.release_op, &self.request.run, &lease)).await;
+    }
+
+    /// If the request had no effect, repeating it may grant the lease. That uses up the op id, so an attempt that is
+    /// still in flight can no longer take effect.
+    async fn find_lease(&self) -> Option<LeaseRef> {
+        if self.lease.is_some() || self.open_attempts.load(Ordering::Relaxed) == 0 {
+            return self.lease.clone();
+        }
+        let repeat = || self.request.send(&self.client, self.request_op, Duration::ZERO);
+        let mut outcome = self.until_answered(repeat).await;
+        if outcome.as_ref().is_err_and(|error| matches!(error.kind(), Reason::LeaseHeld | Reason::NoShardFree)) {
+            // The repeated request may have overtaken the cancellation of the queued one.
+            sleep(CANCELLATION_TIME).await;
+            outcome = self.until_answered(repeat).await;
+        }
+        outcome.ok().map(|grant| grant.lease)
+    }
+
+    /// Leases do not age during an outage, so one that its holder has given up may be live afterwards.
+    async fn until_answered<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
+        let mut outcome = call().await;
+        while outcome.as_ref().is_err_and(Error::is_passing) {
+            sleep(RETRY_DELAY).await;
+            let _permit = self.client.pool().release_retries.acquire().await;
+            outcome = call().await;
+        }
+        outcome
+    }
+}
