@@ -10,8 +10,7 @@ use tokio::runtime::{Builder, Handle};
 /// thread. The caller's runtime is used then.
 pub(crate) fn runtime() -> Option<Handle> {
     static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
-    #[cfg(feature = "unstable-simulation")]
-    if crate::simulation::HOOKS.get().is_some() {
+    if cfg!(feature = "unstable-simulation") {
         return None;
     }
     let mut runtime = RUNTIME.lock().unwrap_or_else(PoisonError::into_inner);

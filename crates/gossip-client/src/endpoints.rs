@@ -260,10 +260,6 @@ impl Pool {
     }
 
     fn open(&self, address: &str) -> Result<Arc<Connection>, Error> {
-        #[cfg(feature = "unstable-simulation")]
-        if let Some(hooks) = crate::simulation::HOOKS.get() {
-            return Ok(Arc::new(Connection::new(address, (hooks.connect)(&endpoint(address, self.connect)?))));
-        }
         let _entered = self.background.get().map(Handle::enter);
         Ok(Arc::new(Connection::new(address, self.dialer.connect_lazy(&endpoint(address, self.connect)?))))
     }

@@ -24,10 +24,6 @@ impl OpId {
     /// Creates an id from 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so increasing ids
     /// give much better memory locality.
     pub(crate) fn rising(now: Moment) -> Self {
-        #[cfg(feature = "unstable-simulation")]
-        if let Some(hooks) = crate::simulation::HOOKS.get() {
-            return OpId::fresh((hooks.random)(), now);
-        }
         // The time in units of 16 ms. It wraps every two years, which is harmless.
         let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / 16;
         OpId::fresh(time << 96 | rand::random::<u128>() >> 32, now)
