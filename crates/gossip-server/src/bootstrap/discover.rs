@@ -1,7 +1,7 @@
 //! Rediscovers the cluster for a node that joined, and was restarted before it received its first snapshot.
 //!
-//! The member list is part of the replicated state. A node without a snapshot has no member list, so it could not reply to the
-//! leader.
+//! The member list is part of the replicated state. A node without a snapshot has no member list, so it could neither
+//! reply to the leader nor tell it of a new address.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) async fn until_initialized(seeds: Vec<String>, local: Local, core: Ha
     while core.status().await.is_some_and(|page| page.members.nodes.is_empty()) {
         for seed in &seeds {
             match members_at(seed, &local, &core).await {
-                Ok(members) => outbound.lock().unwrap_or_else(PoisonError::into_inner).learn(&members),
+                Ok(members) => outbound.lock().unwrap_or_else(PoisonError::into_inner).connect(&members),
                 Err(problem) if throttle.is_new(seed, &problem) => {
                     tracing::warn!(target: LOG_TARGET, seed, problem, "--join: cannot get the list of members");
                 }

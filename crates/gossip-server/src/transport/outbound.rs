@@ -63,11 +63,21 @@ impl Outbound {
     }
 
     /// Records the addresses of these members.
-    pub fn learn(&mut self, members: &[Member]) {
+    fn learn(&mut self, members: &[Member]) {
         for member in members {
             if !self.knows(member) {
                 self.known.insert(member.id, member.address.as_str().into());
                 self.names.insert(member.id, member.name.clone());
+            }
+        }
+    }
+
+    /// Connects to these members, although there is nothing to send. The handshake tells them this node's address.
+    pub fn connect(&mut self, members: &[Member]) {
+        self.learn(members);
+        for member in members {
+            if member.id != self.local.id {
+                self.link(member.id, &[]);
             }
         }
     }

@@ -52,6 +52,16 @@ async fn a_node_that_restarts_before_its_first_snapshot_catches_up() {
 }
 
 #[tokio::test]
+async fn a_node_that_moves_before_its_first_snapshot_catches_up() {
+    let cluster = Cluster::start(1, &[]).await;
+    join_without_snapshot(&cluster).await;
+    let address = free_addresses(1).remove(0);
+    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &address];
+    let _n2 = Node::new(cluster.folder.path(), "n2", &address, &flags);
+    until_voter(&cluster, "n2").await;
+}
+
+#[tokio::test]
 async fn a_node_that_was_removed_before_its_first_snapshot_exits() {
     let cluster = Cluster::start(1, &[]).await;
     let address = join_without_snapshot(&cluster).await;
