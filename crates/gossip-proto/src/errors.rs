@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -218,8 +219,14 @@ impl ErrorDetail {
         if let Some(field) = metadata.get("field") {
             details.add_bad_request_violation(field.clone(), message.clone());
         }
+        let is_final = reason(&self.reason).is_some_and(|row| row.again == Again::No);
         details.set_error_info(self.reason, DOMAIN, metadata);
-        Status::with_error_details(self.code, message, details)
+        let mut status = Status::with_error_details(self.code, message, details);
+        // A channel's retry policy would repeat the request, and so multiply its wait.
+        if is_final && self.code == Code::Unavailable {
+            status.metadata_mut().insert("grpc-retry-pushback-ms", MetadataValue::from_static("-1"));
+        }
+        status
     }
 
     /// Decodes an error. A status without our details is always indefinite, because the request may have been applied.

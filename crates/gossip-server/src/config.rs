@@ -86,6 +86,9 @@ pub struct NodeArgs {
     pub data: Option<PathBuf>,
     #[command(flatten)]
     pub auth: AuthArgs,
+    /// Forward writes to the leader without being asked, for stock gRPC channels and load balancers
+    #[arg(long, env = "GOSSIP_FORWARD_WRITES")]
+    pub forward_writes: bool,
     /// Serve Prometheus metrics here, at /metrics
     #[arg(long, env = "GOSSIP_METRICS_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub metrics_listen: Option<SocketAddr>,
@@ -190,6 +193,8 @@ pub struct Settings {
     pub hold_level: Option<Level>,
     /// TLS and authentication.
     pub auth: Auth,
+    /// Whether a write without the header `gossip-forward` is forwarded.
+    pub forward_writes: bool,
     /// Where to serve metrics.
     pub metrics_listen: Option<SocketAddr>,
     /// Where to serve the status page.
@@ -290,6 +295,7 @@ impl NodeArgs {
             advertise: None,
             data: Some(data.into()),
             auth: AuthArgs::default(),
+            forward_writes: false,
             metrics_listen: None,
             http_listen: None,
             log_format: LogFormat::Text,
@@ -396,6 +402,7 @@ impl NodeArgs {
             compare_interval: Duration::from_secs(self.compare_interval_s),
             hold_level: self.hold_level.map(Level),
             auth,
+            forward_writes: self.forward_writes,
             metrics_listen: self.metrics_listen,
             http: self.http_listen.map(HttpListen::Address),
             group: Config {

@@ -100,6 +100,7 @@ pub(super) struct Published {
     pub(super) applied: watch::Receiver<u64>,
     pub(super) ready: watch::Receiver<bool>,
     pub(super) members: watch::Receiver<Members>,
+    pub(super) other_leader: watch::Receiver<Option<NodeId>>,
     pub(super) level: watch::Receiver<Level>,
     pub(super) watchers: Watchers,
 }
@@ -325,6 +326,11 @@ impl Handle {
     /// Subscribes to the member list. It is empty on a new node until its first snapshot.
     pub fn members(&self) -> watch::Receiver<Members> {
         self.published.members.clone()
+    }
+
+    /// The leader, unless it is unknown or is this node.
+    pub fn other_leader(&self) -> watch::Receiver<Option<NodeId>> {
+        self.published.other_leader.clone()
     }
 
     /// Subscribes to the cluster's level.

@@ -1,15 +1,7 @@
-//! Address changes, and forwarding for clients that cannot reach every node.
-
-use std::time::Duration;
+//! Address changes.
 
 use gossip_client::{Client, Consistency, OpId, Options};
-use gossip_proto::errors::ErrorDetail;
-use gossip_proto::v1;
-use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
-use gossip_proto::v1::run_service_client::RunServiceClient;
 use nix::sys::signal::Signal;
-use tonic::transport::Endpoint;
-use tonic::{Request, Status};
 
 use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
 
@@ -104,66 +96,4 @@ async fn all_addresses_may_change_at_once() {
         cluster.client.create_run(OpId::random(), &format!("after-{round}"), Vec::new()).await.unwrap();
         know(&cluster, &now).await;
     }
-}
-
-/// Sends a request to create a run to this node only, with the forwarding header.
-async fn create_through(address: &str, run: &str, op: OpId) -> Result<v1::RunResponse, Status> {
-    let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
-    let run = run.to_owned();
-    let mut request = Request::new(v1::CreateRunRequest {
-        tenant: "default".into(),
-        run,
-        op_id: op.to_string(),
-        ..v1::CreateRunRequest::default()
-    });
-    request.metadata_mut().insert("gossip-forward", "1".parse().unwrap());
-    request.set_timeout(Duration::from_secs(10));
-    RunServiceClient::new(channel).create_run(request).await.map(tonic::Response::into_inner)
-}
-
-#[tokio::test]
-async fn a_follower_forwards_to_the_leader_on_request() {
-    let cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
-    for node in 0..3 {
-        let name = format!("through-{node}");
-        let op = OpId::random();
-        let address = &cluster.nodes[node].address;
-        let first = create_through(address, &name, op).await.unwrap();
-        let second = create_through(address, &name, op).await.unwrap();
-        let effect = |answer: &v1::RunResponse| answer.write.as_ref().map(|write| write.effect_index);
-        assert_eq!((effect(&second), &second.run), (effect(&first), &first.run), "the op id tells that it is the same");
-        let again = ErrorDetail::from_status(&create_through(address, &name, OpId::random()).await.unwrap_err());
-        assert_eq!((again.reason.as_str(), again.definite), ("RUN_EXISTS", true));
-        // Without the header, the client is redirected as usual.
-        let plain =
-            cluster.long_attempt_at(node).create_run(OpId::random(), &format!("plain-{node}"), Vec::new()).await;
-        assert_eq!(plain.is_ok(), node == leader);
-    }
-    let follower = &cluster.nodes[(leader + 1) % 3].address;
-    let channel = Endpoint::from_shared(format!("http://{follower}")).unwrap().connect().await.unwrap();
-    let mut request = Request::new(v1::TransferLeaderRequest { to: "n9".into() });
-    request.metadata_mut().insert("gossip-forward", "1".parse().unwrap());
-    let refused = ClusterServiceClient::new(channel).transfer_leader(request).await.unwrap_err();
-    assert_eq!(ErrorDetail::from_status(&refused).reason, "BAD_CHANGE", "the leader's own error");
-}
-
-#[tokio::test]
-async fn forwarding_to_a_dead_leader_reports_whether_the_outcome_is_known() {
-    let mut cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
-    let follower = cluster.nodes[(leader + 1) % 3].address.clone();
-    create_through(&follower, "before", OpId::random()).await.unwrap();
-    cluster.nodes[leader].kill();
-    let op = OpId::random();
-    until("the next leader", async || match create_through(&follower, "after", op).await {
-        Ok(_) => true,
-        Err(status) => {
-            let detail = ErrorDetail::from_status(&status);
-            let known = ["NOT_LEADER", "LEADERSHIP_LOST"].contains(&&detail.reason[..]);
-            assert!(known && detail.definite == (detail.reason == "NOT_LEADER"), "{detail:?}");
-            false
-        }
-    })
-    .await;
 }

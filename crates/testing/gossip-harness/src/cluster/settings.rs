@@ -12,9 +12,10 @@ const ELECTION_TIMEOUT: &str = "GOSSIP_ELECTION_TIMEOUT_MS";
 const HOLD_LEVEL: &str = "GOSSIP_HOLD_LEVEL";
 
 /// The settings that the nodes get. All are numbers, so none is a secret.
-const APPLIED: [&str; 7] = [
+const APPLIED: [&str; 8] = [
     ELECTION_TIMEOUT,
     HOLD_LEVEL,
+    "GOSSIP_COMPARE_INTERVAL_S",
     "GOSSIP_IN_FLIGHT_MIB",
     "GOSSIP_MEMORY_MIB",
     "GOSSIP_SNAPSHOT_ENTRIES",
@@ -23,7 +24,7 @@ const APPLIED: [&str; 7] = [
 ];
 
 /// The server's other flags, by the reason why a run leaves them out.
-const OWNED: [(&str, &[&str]); 5] = [
+const OWNED: [(&str, &[&str]); 6] = [
     (
         "the run has its own nodes, addresses and folders",
         &["--id", "--listen", "--peers", "--join", "--advertise", "--data", "--metrics-listen", "--http-listen"],
@@ -44,6 +45,7 @@ const OWNED: [(&str, &[&str]); 5] = [
             "--insecure",
         ],
     ),
+    ("the load chooses for each write whether it is forwarded", &["--forward-writes"]),
     ("the checkers read the log", &["--log", "--log-format"]),
     ("the checker's model begins with the default quotas", &["--shards-per-tenant", "--runs-per-tenant"]),
     (
