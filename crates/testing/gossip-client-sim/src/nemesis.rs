@@ -143,7 +143,9 @@ impl<'a> Nemesis<'a> {
             Action::SlowSync(slow, delay) | Action::SlowDisk(slow, delay) => return Ok(delay_syncs(*slow, *delay)),
             Action::ResetSync | Action::ResetDisk => drop(delay_syncs(SlowNodes::All, 0)),
             Action::Pause(targets) => return Ok(set_paused(&running(targets)?, true)),
-            Action::Resume => return Ok(set_paused(&Vec::from_iter(nodes::all().filter(|node| is_paused(*node))), false)),
+            Action::Resume => {
+                return Ok(set_paused(&Vec::from_iter(nodes::all().filter(|node| is_paused(*node))), false));
+            }
             Action::Skew(skews) => {
                 skews.iter().for_each(|(target, skew)| NodeClock::with(target.node(), |clock| clock.set_skew(*skew)));
                 // The next leader's clock differs from this one's.
@@ -175,9 +177,8 @@ impl<'a> Nemesis<'a> {
         let is_down = |node: &usize| !nodes::is_up(*node) && nodes::with(*node, |node| node.is_member());
         let started: Vec<usize> = nodes::all().filter(is_down).filter(|node| Some(*node) != except).collect();
         for &node in &started {
-            let is_unmoved = |other| nodes::with(other, |other| other.port == FIRST_PORT);
-            let others_stay = nodes::all().filter(|other| *other != node).all(is_unmoved);
-            if self.scenario.extra == Extra::Moves && self.scenario.nodes > 1 && others_stay {
+            let none_has_moved = nodes::all().all(|node| nodes::with(node, |node| node.port == FIRST_PORT));
+            if self.scenario.extra == Extra::Moves && self.scenario.nodes > 1 && none_has_moved {
                 nodes::with(node, |node| node.port += 1);
             }
             nodes::with(node, Node::start);

@@ -1,11 +1,13 @@
 //! The phases of a seed: load under faults, recovery, and the checks of a cluster at rest.
 
+mod replicas;
+
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
 use gossip_check::faults::HEAL;
 use gossip_check::history::Value;
-use gossip_client::{Agreement, Client, Options};
+use gossip_client::{Client, Options};
 use gossip_harness::contract::{self, Contract};
 use gossip_harness::coverage::Coverage;
 use gossip_harness::quiet::{self, Samples};
@@ -57,13 +59,14 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
             violation(format!("contract: {}", failed.detail));
         }
     }
+    // A node that differs does not recover, and the difference is the more useful finding.
+    if shared.scenario.nodes > 1 && (recovery.is_ok() || nodes::all().any(replicas::reports_difference)) {
+        replicas::check(&client).await?;
+    }
     recovery?;
     let is_idle = || shared.busy_workers.get() == 0 && load.is_finished() && watcher.is_finished();
     ensure!(wait_for(RECOVERY, is_idle).await, "S6: the clients did not finish");
 
-    if shared.scenario.nodes > 1 {
-        compare_states(&client).await;
-    }
     check_rest().await?;
     let (_, duplicates) = watcher.await?.settle(duration(CONVERGENCE)).await;
     duplicates.into_iter().for_each(|duplicate| violation(format!("G1: {duplicate}")));
@@ -111,14 +114,6 @@ async fn await_recovery(shared: &Shared, client: &Client) -> Result<()> {
     ensure!(are_voters, "S6: after the faults, a node is not a voter at its address");
     pool::await_recovery(shared).await;
     Ok(())
-}
-
-async fn compare_states(client: &Client) {
-    match client.compare_states().await {
-        Ok(comparison) if comparison.agreement() == Agreement::Equal => {}
-        Ok(comparison) => violation(format!("digest: {comparison}")),
-        Err(error) => violation(format!("digest: cannot compare the nodes: {error}")),
-    }
 }
 
 /// Applies the rules of the quiet phase.

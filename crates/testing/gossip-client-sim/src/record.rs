@@ -97,7 +97,7 @@ pub(crate) struct LockCall {
     pub(crate) error: Option<Error>,
 }
 
-/// A write of a plain gRPC stub, which one node must serve or forward. The state machine rejects it.
+/// A write of a plain gRPC stub, which one node must serve or forward.
 #[derive(Debug)]
 pub(crate) struct StubWrite {
     pub(crate) node: usize,

@@ -12,10 +12,13 @@ use crate::world::nodes::{self, FIRST_PORT, Membership};
 use crate::world::time::Millis;
 
 /// When the load and the schedule begin. The cluster has formed by then.
-pub(crate) const START: Millis = 1_500;
-const PLANNED_LENGTH: Millis = 20_000;
+pub(crate) const START: Millis = 1_000;
+/// Only the longest have room for faults that outlast the bounds of availability several times.
+const PLANNED_LENGTHS: [Millis; 4] = [8_000, 8_000, 12_000, 22_000];
 /// How long the load continues after the last step of a stored schedule.
 const AFTER_LAST_STEP: Millis = 4_000;
+/// The time without faults that follows with [`Extra::LowDisk`], so that the leader learns of every disk.
+const LOW_DISK_TAIL: Millis = 7_000;
 /// The size of each memory budget with [`Extra::Floods`].
 pub(crate) const SMALL_BUDGET: u32 = 256 << 10;
 
@@ -29,7 +32,7 @@ pub(crate) enum Extra {
     Contract,
     /// The workers also share a pool, whose items fail on one of them.
     Pool,
-    /// One node gets a new address at each restart.
+    /// The first node that restarts gets a new address.
     Moves,
     /// A minority of the nodes, or all of them, run low on disk space.
     LowDisk,
@@ -47,6 +50,8 @@ pub(crate) struct Scenario {
     /// No new work starts after this time.
     pub(crate) end: Millis,
     pub(crate) extra: Extra,
+    /// Whether the nodes forward writes without a header.
+    pub(crate) forwards: bool,
     snapshot_entries: u64,
     mutant: Option<String>,
 }
@@ -55,16 +60,23 @@ impl Scenario {
     pub(crate) fn new(seed: u64, inputs: &Inputs) -> Self {
         use Extra::{Contract, Floods, LowDisk, Moves, Pool};
         let mut random = Stream::new(seed, "scenario");
-        let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 3, 3, 3, 5]));
+        let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 3, 3, 3, 3, 3, 5]));
         let is_planned = inputs.schedule.is_none();
-        let extras = if is_planned { &[Contract, Contract, Pool, Moves, LowDisk, Floods][..] } else { &[Contract, Contract, Pool] };
+        let extras = if is_planned {
+            &[Contract, Contract, Pool, Moves, LowDisk, Floods][..]
+        } else {
+            &[Contract, Contract, Pool]
+        };
         let extra = *random.pick(extras);
-        let schedule = inputs.schedule.clone().unwrap_or_else(|| plan(seed, nodes, extra, &mut random));
+        let planned_length = *random.pick(&PLANNED_LENGTHS);
+        let schedule = inputs.schedule.clone().unwrap_or_else(|| plan(seed, nodes, planned_length, extra, &mut random));
         let last_step = schedule.steps.last().map_or(0, |step| step.at_ms);
-        let length = if is_planned { PLANNED_LENGTH } else { PLANNED_LENGTH.max(last_step + AFTER_LAST_STEP) };
+        let length = if is_planned { planned_length } else { planned_length.max(last_step + AFTER_LAST_STEP) };
+        let end = START + length + if extra == LowDisk { LOW_DISK_TAIL } else { 0 };
         let snapshot_entries = *random.pick(&[16, 60, 200, 50_000]);
+        let forwards = random.chance(50);
         let mutant = inputs.mutant.clone();
-        Scenario { seed, nodes, schedule, is_planned, end: START + length, extra, snapshot_entries, mutant }
+        Scenario { seed, nodes, schedule, is_planned, end, extra, forwards, snapshot_entries, mutant }
     }
 
     /// The settings with which a node starts now.
@@ -78,6 +90,8 @@ impl Scenario {
             format!("--data={DATA}"),
             "--memory-mib=1024".into(),
             "--threads=1".into(),
+            "--compare-interval-s=6".into(),
+            "--insecure".into(),
             "--unsafe-testing".into(),
             format!("--tuning={}", Tuning::draw(self.seed).variable),
         ];
@@ -85,12 +99,14 @@ impl Scenario {
             let others: Vec<String> = nodes::all().filter(|other| *other != node).map(nodes::address).collect();
             flags.push(format!("--join={}", others.join(",")));
         } else {
-            let founders: Vec<String> = nodes::all().map(node_name).map(|name| format!("{name}={name}:{FIRST_PORT}")).collect();
+            let founders: Vec<String> =
+                nodes::all().map(node_name).map(|name| format!("{name}={name}:{FIRST_PORT}")).collect();
             flags.push(format!("--peers={}", founders.join(",")));
         }
         if has_rejoined || port != FIRST_PORT {
             flags.push(format!("--advertise={}", nodes::address(node)));
         }
+        flags.extend(self.forwards.then(|| "--forward-writes".into()));
         flags.extend(self.mutant.iter().map(|mutant| format!("--mutant={mutant}")));
         let mut settings = parse(flags);
         // The flags allow no values that are this small.
@@ -110,7 +126,7 @@ fn parse(flags: Vec<String>) -> Settings {
     command.node.settings().expect("the simulation's flags are valid")
 }
 
-fn plan(seed: u64, nodes: usize, extra: Extra, random: &mut Stream) -> Schedule {
+fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra, random: &mut Stream) -> Schedule {
     let fits = |nemesis: &Nemesis| *nemesis != Nemesis::None && nemesis.min_nodes() <= nodes;
     let mut choices: Vec<Nemesis> = Nemesis::matrix().filter(fits).collect();
     // Only a power loss shows a missing sync.
@@ -131,7 +147,7 @@ fn plan(seed: u64, nodes: usize, extra: Extra, random: &mut Stream) -> Schedule 
         overlap: random.chance(50),
         ..Planner::default()
     };
-    let shape = Shape { nodes, workers: WORKERS, time_limit_ms: PLANNED_LENGTH, lease_ms: *random.pick(&[1_500, 3_000]) };
+    let shape = Shape { nodes, workers: WORKERS, time_limit_ms: length, lease_ms: *random.pick(&[1_500, 2_500]) };
     let mut schedule = planner.build(Nemesis::turns(&parts), seed, shape);
     for step in &mut schedule.steps {
         // The latency also jumps by more than an election timeout.

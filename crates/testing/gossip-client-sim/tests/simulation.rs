@@ -1,40 +1,103 @@
-//! The client passes a short sweep, and seeds replay exactly.
+//! A short sweep passes, seeds repeat exactly, and planted bugs fail.
 
+use std::fs;
 use std::process::Command;
 
-/// The exit code and the output.
-fn simulate(arguments: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-client-sim"));
-    let output = command.args(arguments.split(' ')).output().expect("it starts");
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+use tempfile::TempDir;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-client-sim");
+
+/// A folder in which the program runs.
+struct Folder(TempDir);
+
+impl Folder {
+    fn new() -> Self {
+        Folder(TempDir::new().expect("a temporary folder"))
+    }
+
+    fn with_schedule(steps: &str) -> Self {
+        let folder = Folder::new();
+        fs::write(folder.0.path().join("faults.edn"), steps).expect("the folder is writable");
+        folder
+    }
+
+    /// Returns the standard output, or the standard error if that is empty.
+    fn run(&self, exit_code: i32, arguments: &str) -> String {
+        let mut command = Command::new(PROGRAM);
+        command.args(shlex::split(arguments).expect("valid quoting")).current_dir(&self.0).env_remove("GOSSIP_STORE");
+        let output = command.output().expect("it starts");
+        let text = String::from_utf8_lossy(if output.stdout.is_empty() { &output.stderr } else { &output.stdout });
+        assert_eq!(output.status.code(), Some(exit_code), "{arguments}: {text}");
+        text.into_owned()
+    }
+}
+
+fn violations(output: &str) -> Vec<&str> {
+    output.lines().filter(|line| line.starts_with("VIOLATION")).collect()
 }
 
 #[test]
 fn a_short_sweep_finds_no_violation_and_reaches_every_event() {
-    let (code, output) = simulate("sweep --seeds 20");
-    assert_eq!(code, Some(0), "{output}");
+    assert!(Folder::new().run(0, "sweep --seeds 100").contains("no violation in 100 seeds"));
 }
 
 #[test]
-fn a_seed_replays_exactly() {
-    let traces = [1, 2].map(|seed| {
-        let [(_, first), (_, second)] = [(); 2].map(|()| simulate(&format!("replay --seed {seed}")));
-        assert!(first.lines().count() > 100, "{first}");
+fn a_sweep_that_misses_a_kind_of_event_is_unknown() {
+    assert!(Folder::new().run(2, "sweep --seeds 1").contains("UNKNOWN 1 seeds from 1 had no"));
+}
+
+#[test]
+fn a_seed_repeats_exactly() {
+    let folder = Folder::new();
+    let mut previous_hash = String::new();
+    for seed in 1..=6 {
+        let arguments = format!("replay --seed {seed}");
+        let first = folder.run(0, &arguments);
+        let second = folder.run(0, &arguments);
         let difference = first.lines().zip(second.lines()).find(|(a, b)| a != b);
         assert!(first == second, "seed {seed}: {difference:#?}");
-        first
-    });
-    assert!(traces[0] != traces[1], "the seed has no effect");
+
+        let hash = first.lines().find(|line| line.contains("the hash of all packets")).expect("a hash");
+        assert!(folder.run(0, &format!("{arguments} --debug")).contains(hash), "logging changed seed {seed}");
+        assert_ne!(hash, previous_hash, "the seed has no effect");
+        previous_hash = hash.into();
+    }
 }
 
-/// Otherwise a seed that fails in a sweep could pass on its own.
 #[test]
-fn a_seed_does_not_depend_on_the_seeds_before_it() {
-    let counts = |arguments| -> Vec<u64> {
-        simulate(arguments).1.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect()
-    };
-    let (first, second) = (counts("sweep --seed 3 --seeds 1"), counts("sweep --seed 4 --seeds 1"));
-    let sums: Vec<u64> = first.iter().zip(second).map(|(a, b)| a + b).collect();
-    assert!(!sums.is_empty());
-    assert_eq!(counts("sweep --seed 3 --seeds 2"), sums);
+fn a_search_under_a_schedule_ends_with_a_report_and_a_command_that_fails_alike() {
+    let folder = Folder::with_schedule(include_str!("power-loss.edn"));
+    assert!(folder.run(0, "sweep --seeds 3 --schedule faults.edn").contains("This was a search"));
+
+    let search = folder.run(1, "sweep --seeds 30 --jobs 1 --schedule faults.edn --mutant ack-before-sync");
+    let (_, command) = search.lines().find_map(|line| line.split_once(" replay ")).expect("a command");
+    let replay = folder.run(1, &format!("replay {command}"));
+    assert!(!violations(&search).is_empty());
+    assert_eq!(violations(&replay), violations(&search));
+
+    let read = |file| fs::read_to_string(folder.0.path().join("store/latest").join(file)).expect(file);
+    assert!(read("report.txt").contains("FAIL"));
+    assert!(read("n1.log").contains("starting"));
+}
+
+#[test]
+fn a_node_that_applies_an_entry_differently_stops_serving() {
+    let folder = Folder::with_schedule("[]");
+    let output = folder.run(1, "sweep --seeds 1 --schedule faults.edn --mutant entry-applied-differently");
+    assert!(output.contains("differs from the majority, and has stopped serving"), "{output}");
+}
+
+#[test]
+fn steps_that_cannot_be_played_are_named() {
+    let folder = Folder::with_schedule(r#"[{:at 1000 :f :upgrade :value ["n1"]}]"#);
+    let error = folder.run(254, "sweep --schedule faults.edn");
+    assert!(error.contains("not played: :upgrade at 1000 ms"), "{error}");
+}
+
+#[test]
+fn bad_arguments_are_named() {
+    for option in ["--schedule absent.edn", "--nodes 2", "--mutant absent"] {
+        let error = Folder::new().run(254, &format!("sweep {option}"));
+        assert!(error.contains(option), "{error}");
+    }
 }

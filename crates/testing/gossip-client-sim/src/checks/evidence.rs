@@ -62,9 +62,10 @@ pub(super) fn for_each<T: Debug>(items: &[T], mut check: impl FnMut(&T) -> Check
 /// When the lease from this grant or renewal expires, unless it is renewed or the leader changes.
 pub(super) fn expiry(entry: &Entry) -> Option<Millis> {
     match entry.command.op {
-        Op::Acquire { lease_ms, .. } | Op::Claim { lease_ms, .. } | Op::Lock { lease_ms, .. } | Op::Renew { lease_ms, .. } => {
-            Some(entry.at + lease_ms)
-        }
+        Op::Acquire { lease_ms, .. }
+        | Op::Claim { lease_ms, .. }
+        | Op::Lock { lease_ms, .. }
+        | Op::Renew { lease_ms, .. } => Some(entry.at + lease_ms),
         _ => None,
     }
 }

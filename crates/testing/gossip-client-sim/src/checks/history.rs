@@ -35,7 +35,7 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
         let effect = Value::map([("index", number(*index)), ("clock", number(entry.stamp.0))]).with("shard", shard);
         builder.unheard.entry(entry.command.op_id.0).or_default().push(effect);
     }
-    record.calls.iter().for_each(|call| builder.add_call(call));
+    record.calls.iter().filter(|call| !lacked_space(call)).for_each(|call| builder.add_call(call));
     let recorded: BTreeSet<u128> = record.calls.iter().map(|call| call.op_id).collect();
     for (op_id, attempts) in log.attempts.iter().filter(|(op_id, _)| !recorded.contains(op_id)) {
         if attempts.command.tenant.as_str() != RECORDED_TENANT {
@@ -51,6 +51,12 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
     builder.lines.sort_by_key(|line| line.time);
     history::number(&mut builder.lines);
     builder.lines
+}
+
+/// A history cannot show the nodes' free space, so `limits::check_disks` checks these refusals.
+fn lacked_space(call: &Call) -> bool {
+    let error = call.end.as_ref().and_then(|end| end.outcome.as_ref().err());
+    error.is_some_and(|error| error.definite && error.metadata.get("field").is_some_and(|field| field == "quota.disk"))
 }
 
 /// Whether a guard chooses the op id of this request.
@@ -77,7 +83,8 @@ impl Builder {
     fn add_call(&mut self, call: &Call) {
         self.invoke(call.from, call.op_id, &call.request, call.wait);
         let Some(CallEnd { at, outcome, place, believed_until }) = &call.end else { return };
-        let (f, sent) = (call.request.mutation.name(), call.request.to_value());
+        let f = call.request.mutation.name();
+        let sent = call.request.to_value();
         let mut line = match outcome {
             Ok(answer) => {
                 let value = answer.to_value(sent).with("believed-until", believed_until.map(nanos));

@@ -65,7 +65,8 @@ fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, conditions, end,
         HoldEnd::GivenUp if hold.to + PROMPT <= *end && outages.is_clear_before(hold.to + PROMPT, PROMPT) => {
             let is_released = writes().any(|entry| matches!(entry.command.op, Op::Release { .. }));
             ensure(is_released, || "guard: it did not release its lease".into())?;
-            let is_renewed = renewals().any(|entry| log.attempts[&entry.command.op_id.0].received[0] > hold.to + PROMPT);
+            let is_renewed =
+                renewals().any(|entry| log.attempts[&entry.command.op_id.0].received[0] > hold.to + PROMPT);
             ensure(!is_renewed, || "guard: it renews a lease that was given up".into())
         }
         HoldEnd::GivenUp | HoldEnd::Completed | HoldEnd::LeftToExpire(_) => Ok(()),
@@ -89,7 +90,9 @@ pub(super) fn check_orphans(evidence: &Evidence) -> Checked {
         for period in [before].into_iter().chain(after) {
             let served = evidence.conditions.service[worker].longest_service(period.start, period.end);
             ensure(served <= PROMPT, || {
-                format!("orphan: a lease had no holder in {period:?}, although the cluster served for {served} ms: {lease:?}")
+                format!(
+                    "orphan: a lease had no holder in {period:?}, although the cluster served for {served} ms: {lease:?}"
+                )
             })?;
         }
     }

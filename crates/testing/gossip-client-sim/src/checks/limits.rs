@@ -31,7 +31,8 @@ pub(super) fn check_disks(evidence: &Evidence) -> Checked {
 
 /// Entries with one stamp were in the leader's memory together.
 pub(super) fn check_memory(evidence: &Evidence) -> Checked {
-    let flood: Vec<&Entry> = evidence.own_entries().filter(|entry| entry.command.tenant.as_str() == FLOODING_TENANT).collect();
+    let flood: Vec<&Entry> =
+        evidence.own_entries().filter(|entry| entry.command.tenant.as_str() == FLOODING_TENANT).collect();
     flood.chunk_by(|a, b| a.stamp == b.stamp).try_for_each(|entries| {
         let bytes: usize = entries.iter().map(|entry| entry.command.size()).sum();
         ensure(bytes <= SMALL_BUDGET as usize, || {

@@ -45,7 +45,8 @@ pub(super) fn check_order(evidence: &Evidence) -> Checked {
 pub(super) fn check_minimum_holds(evidence: &Evidence) -> Checked {
     for_each(&evidence.record.holds, |hold| {
         let HoldEnd::LeftToExpire(first) = hold.end else { return Ok(()) };
-        let of_lock = evidence.grants().map(|(_, grant)| grant).filter(|grant| grant.shard.as_str() == hold.lease.shard);
+        let of_lock =
+            evidence.grants().map(|(_, grant)| grant).filter(|grant| grant.shard.as_str() == hold.lease.shard);
         let mut grants = of_lock.skip_while(|grant| grant.fence.0 != hold.lease.fence);
         let Some((own, next)) = grants.next().zip(grants.next()) else { return Ok(()) };
         let held = next.granted.since(own.granted);

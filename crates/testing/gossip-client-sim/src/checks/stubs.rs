@@ -1,26 +1,33 @@
 //! Checks the writes and watches of plain gRPC stubs.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::evidence::{ATTEMPT, Checked, Evidence, PROMPT, ROUND_TRIPS, ensure, for_each};
 
 /// A node that serves also forwards promptly, and its response agrees with the log.
 pub(super) fn check_writes(evidence: &Evidence) -> Checked {
-    let logged: BTreeSet<u128> = evidence.own_entries().map(|entry| entry.command.op_id.0).collect();
+    let logged: BTreeMap<u128, bool> =
+        evidence.own_entries().map(|entry| (entry.command.op_id.0, entry.took_effect)).collect();
     for_each(&evidence.record.stub_writes, |write| {
         let outages = &evidence.conditions.through_node[write.node];
         let ended = write.end.as_ref().map_or(evidence.end, |(at, _)| *at);
         let served = outages.longest_service(write.from, ended);
-        ensure(served <= ATTEMPT + ROUND_TRIPS, || format!("forward: a write hung while its node served for {served} ms"))?;
-        let is_logged = logged.contains(&write.op_id);
+        ensure(served <= ATTEMPT + ROUND_TRIPS, || {
+            format!("forward: a write hung while its node served for {served} ms")
+        })?;
+        let took_effect = logged.get(&write.op_id).copied();
         match &write.end {
             None => Ok(()),
-            Some((_, Ok(()))) => Err("forward: a run that does not exist was started".into()),
-            Some((_, Err(error))) if error.reason == "RUN_NOT_FOUND" => {
-                ensure(is_logged, || "S8: a write was answered, but is not in the log".into())
+            Some((_, Ok(()))) => {
+                ensure(took_effect == Some(true), || "S8: a write succeeded, but not in the log".into())
+            }
+            Some((_, Err(error))) if matches!(&error.reason[..], "RUN_EXISTS" | "LIMIT_EXCEEDED") => {
+                ensure(took_effect == Some(false), || "S8: a write was rejected, but not in the log".into())
             }
             Some((_, Err(error))) => {
-                ensure(!(error.definite && is_logged), || "forward: the error is definite, but the write is in the log".into())?;
+                ensure(!(error.definite && took_effect.is_some()), || {
+                    "forward: the error is definite, but the write is in the log".into()
+                })?;
                 // A fault is recorded at the end of its step.
                 let had_fault = !outages.is_clear_before(ended + ROUND_TRIPS, PROMPT + ROUND_TRIPS);
                 ensure(had_fault, || "forward: a write failed although its node served".into())

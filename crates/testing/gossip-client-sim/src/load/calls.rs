@@ -36,7 +36,8 @@ impl Caller {
         let op = self.client.op_id();
         let tenant = self.client.options().tenant.as_str().into();
         let request = Request { tenant, run: run.into(), op_id: op.to_string().into(), mutation };
-        let mut is_duplicated = LINK_FAULTS.with_borrow(|faults| faults.clients.values().any(|fault| *fault == ClientFault::Duplicate));
+        let mut is_duplicated =
+            LINK_FAULTS.with_borrow(|faults| faults.clients.values().any(|fault| *fault == ClientFault::Duplicate));
         loop {
             let call =
                 Call { worker: self.worker, op_id: op.get(), request: request.clone(), wait, from: now(), end: None };
@@ -45,7 +46,8 @@ impl Caller {
             let (result, place) = with_place(send(op)).await;
             let believed_until = result.as_ref().ok().and_then(T::believed_until).map(|at| self.clock.true_time(at));
             let outcome = result.as_ref().map(T::answer).map_err(Error::clone);
-            self.shared.record.borrow_mut().calls[number].end = Some(CallEnd { at: now(), outcome, place, believed_until });
+            self.shared.record.borrow_mut().calls[number].end =
+                Some(CallEnd { at: now(), outcome, place, believed_until });
             if result.is_ok() && std::mem::take(&mut is_duplicated) {
                 continue;
             }

@@ -26,11 +26,11 @@ async fn fill_disks(shared: &Shared) {
     let size = shared.scenario.nodes;
     let first = index(size);
     let filled = if chance(30) { size } else { size / 2 };
-    sleep(within(0, 4_000)).await;
+    sleep(within(0, 2_000)).await;
     for node in nodes::all().cycle().skip(first).take(filled) {
         nodes::with(node, |node| node.set_low_on_space(true));
     }
-    shared.until_over(sleep(within(8_000, 20_000))).await;
+    shared.until_over(sleep(within(4_000, 40_000))).await;
     nodes::all().for_each(|node| nodes::with(node, |node| node.set_low_on_space(false)));
 }
 

@@ -8,7 +8,7 @@ use gossip_client::{Client, OpId};
 use gossip_harness::schedule::node_name;
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::run_service_client::RunServiceClient;
-use gossip_proto::v1::{ListRunsRequest, StartRunRequest, WatchRunRequest};
+use gossip_proto::v1::{CreateRunRequest, ListRunsRequest, WatchRunRequest};
 use gossip_tls::Dialer;
 use tokio::task::spawn_local;
 use tonic::Request;
@@ -73,15 +73,23 @@ impl Stub {
         }
     }
 
+    /// Two writes create the same run, so the state machine rejects one of them.
     async fn write(mut self) {
         let op_id = OpId::random();
         let record = &self.shared.record;
         let number = record.borrow().stub_writes.len();
         record.borrow_mut().stub_writes.push(StubWrite { node: self.node, op_id: op_id.get(), from: now(), end: None });
-        let message = StartRunRequest { tenant: TENANT.into(), run: "absent".into(), op_id: op_id.to_string() };
+        let message = CreateRunRequest {
+            tenant: TENANT.into(),
+            run: format!("written-{}", number / 2),
+            op_id: op_id.to_string(),
+            ..CreateRunRequest::default()
+        };
         let mut request = Request::new(message);
-        request.metadata_mut().insert("gossip-forward", MetadataValue::from_static("1"));
-        let outcome = self.runs.start_run(request).await.map(drop).map_err(|error| ErrorDetail::from_status(&error));
+        if !self.shared.scenario.forwards {
+            request.metadata_mut().insert("gossip-forward", MetadataValue::from_static("1"));
+        }
+        let outcome = self.runs.create_run(request).await.map(drop).map_err(|error| ErrorDetail::from_status(&error));
         record.borrow_mut().stub_writes[number].end = Some((now(), outcome));
     }
 

@@ -36,6 +36,8 @@ pub(crate) async fn work(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
     let mut endpoints: Vec<String> = nodes::all().map(nodes::address).collect();
     endpoints.rotate_left(index(shared.scenario.nodes));
     let client = Client::lazy(endpoints, Options { deadline: duration(DEADLINE), ..Options::default() }.clock(clock))?;
+    // The record already has each lost lease.
+    let client = client.on_warning(|_| {});
     let this = Worker { caller: Caller { worker, client, clock, shared: Rc::clone(&shared) } };
     let operate = async {
         if worker == 0 {
@@ -148,10 +150,13 @@ impl Worker {
 
     /// Takes a lease and writes under it without a guard, even after it has expired.
     async fn use_plain_lease(&self, run: &str) {
-        let (caller, client) = (&self.caller, &self.caller.client);
-        let (name, lease_ms, wait) =
-            (format!("w{}-plain", caller.worker), pick(&LEASES[..2]), pick(&WAITS));
-        let (worker, length) = (name.as_str().into(), duration(lease_ms));
+        let caller = &self.caller;
+        let client = &caller.client;
+        let name = format!("w{}-plain", caller.worker);
+        let lease_ms = pick(&LEASES[..2]);
+        let wait = pick(&WAITS);
+        let worker = name.as_str().into();
+        let length = duration(lease_ms);
         let take = async {
             if chance(50) {
                 let send = async |op| client.claim(op, run, &name, length, duration(wait)).await;
@@ -186,7 +191,9 @@ impl Worker {
 
     /// Watches the run until it ends. Some watchers also have a timer, which cancels each wait for the next change.
     async fn watch(&self, run: &str) {
-        let (from, mut seen, mut error) = (now(), Vec::new(), None);
+        let from = now();
+        let mut seen = Vec::new();
+        let mut error = None;
         let mut watch = self.caller.client.watch_run(run);
         let timer = duration(pick(&[300, NEVER]));
         loop {

@@ -45,7 +45,9 @@ impl Host {
 /// The running host, and the start of the run on its clock. `None` between two steps of the simulation.
 pub(super) fn current() -> Option<(Host, Instant)> {
     let running = Handle::try_current().ok()?.id();
-    RUNTIMES.with_borrow(|runtimes| {
+    RUNTIMES.with(|runtimes| {
+        // The allocator may read the clock while a host is being added.
+        let runtimes = runtimes.try_borrow().ok()?;
         runtimes.iter().find_map(|(host, (runtime, start))| (*runtime == running).then_some((*host, *start)))
     })
 }

@@ -75,7 +75,8 @@ impl Recorder for NodeMetrics {
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let Some(node) = hosts::current_node() else { return Gauge::noop() };
         let labels: Vec<String> = key.labels().map(|label| format!("{}={:?}", label.key(), label.value())).collect();
-        let name = if labels.is_empty() { key.name().into() } else { format!("{}{{{}}}", key.name(), labels.join(",")) };
+        let name =
+            if labels.is_empty() { key.name().into() } else { format!("{}{{{}}}", key.name(), labels.join(",")) };
         nodes::with(node, |node| match node.running_process() {
             Some(process) => Gauge::from_arc(Arc::clone(process.gauges.entry(name).or_default())),
             None => Gauge::noop(),
