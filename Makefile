@@ -36,7 +36,7 @@ test-all: ## The same with linters, slow tests, Python, Clojure and planted bugs
 sim: ## Simulator: sweep the three levels for about a minute, print the coverage
 	$(CARGO) run --release --locked --bin gossip-sim -- sweep --levels 1,2,3 $(ARGS)
 
-sim-client: ## Simulator: the real client under faults, for a minute
+sim-client: ## Simulator: the real server and client under faults, for a minute
 	$(CARGO) run --release --locked --manifest-path crates/testing/gossip-client-sim/Cargo.toml --target-dir target/client-sim -- sweep $(ARGS)
 
 maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs maelstrom on PATH or in MAELSTROM
