@@ -40,6 +40,7 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         (&["serve", "--store", "/nonexistent"], "/nonexistent"),
         (&["test", "--faults", "99"], "--faults 99"),
         (&["test", "--hold-level", "33"], "the highest level is"),
+        (&["plan", "--node-flags", "--hold-level 99"], "the highest level is"),
         (&["test", "--hold-level", "1"], "needs at least level 2"),
         (&["test", "--hold-level", "2", "--workload", "lock"], "needs at least level 3"),
         (&["test", "--flood", "0"], "--flood 0"),

@@ -106,7 +106,6 @@ impl Spec {
                 return Err(format!("{option} {}: is not a gossip-worker", build.display()));
             }
         }
-        self.probe_held_level()?;
         self.probe_settings()?;
         let scanner = scan::binary(&binary);
         if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
@@ -124,6 +123,7 @@ impl Spec {
     /// # Errors
     /// The binary's own message.
     pub fn probe_settings(&self) -> Result<(), String> {
+        self.probe_held_level()?;
         let Some(flags) = self.settings.as_ref().map(Settings::flags) else { return Ok(()) };
         let arguments: Vec<&str> = flags.split_whitespace().chain(["--help"]).collect();
         // In Jepsen, the binary may be for another kind of machine. The nodes then report the error.
@@ -137,7 +137,8 @@ impl Spec {
     /// Refuses a level that the node's build does not have, because the run would pass without holding anything.
     fn probe_held_level(&self) -> Result<(), String> {
         let Some(level) = self.held_level() else { return Ok(()) };
-        let build = self.build()?;
+        // In Jepsen, the binary may be for another kind of machine.
+        let Ok(build) = self.build() else { return Ok(()) };
         let highest = build.split_once("max level ").and_then(|(_, highest)| highest.trim().parse::<u32>().ok());
         match highest {
             Some(highest) if level > highest => Err(format!("--hold-level {level}: the highest level is {highest}")),
