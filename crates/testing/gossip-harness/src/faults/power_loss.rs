@@ -19,11 +19,12 @@ mod tests;
 const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
 
 /// Planted bugs that need no special build: the sync recorder ignores syncs of the matching paths.
-const MISSING_SYNCS: [(&str, &str); 4] = [
+const MISSING_SYNCS: [(&str, &str); 5] = [
     ("journal-no-sync", "*/journal/*"),
     ("journal-no-folder-sync", "*/journal"),
     ("snapshot-no-sync", "*/db/*"),
     ("scan-page-no-sync", "*/pages/*"),
+    ("job-results-no-sync", "*.results"),
 ];
 
 /// The pattern of the paths whose syncs this planted bug omits, if it is such a bug.
@@ -174,6 +175,8 @@ fn identity(path: &Path) -> io::Result<String> {
 fn remove(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        // A command that outlives its killed worker may just have loaded the recorder, which creates a file.
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => fs::remove_dir_all(directory),
         other => other,
     }
 }

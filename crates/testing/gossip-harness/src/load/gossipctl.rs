@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::cluster::{Environment, Process, Watchdog};
+use crate::faults::power_loss::Disk;
 use crate::record::recorder::Recorder;
 
 /// Starts a workload's script in a way that the seed chooses.
@@ -48,6 +49,8 @@ pub struct Settings {
     pub environment: Environment,
     /// The further variables of each [host](crate::faults::hosts). Empty in a run without faults.
     pub hosts: Vec<Environment>,
+    /// The disk for the workers' results, if it can lose power.
+    pub disk: Option<Disk>,
     /// Whether a node runs an older release.
     pub has_old_nodes: bool,
     /// The recorder of the test history.
@@ -75,7 +78,15 @@ impl Settings {
     /// The environment of the worker with this number. Workers are assigned to the hosts in turn.
     pub(crate) fn environment_of(&self, worker: usize) -> Environment {
         let of_host = worker.checked_rem(self.hosts.len()).map_or(&[][..], |host| &self.hosts[host]);
-        [&self.environment, of_host].concat()
+        let mut environment = [&self.environment, of_host].concat();
+        for (name, value) in self.disk.iter().flat_map(|disk| disk.environment(self.mutant.as_deref())) {
+            match environment.iter_mut().find(|(other, _)| *other == name) {
+                // Both the host and the disk preload a library.
+                Some((_, list)) => list.as_mut_os_string().extend([":".as_ref(), value.as_os_str()]),
+                None => environment.push((name, value)),
+            }
+        }
+        environment
     }
 
     /// Runs a command that the faults of hosts do not affect.

@@ -3,6 +3,7 @@
 //! After the faults end, the last job is finished, and each job's outcome is recorded as a `read-job` operation.
 
 mod list;
+mod power;
 mod processes;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::list::List;
+use self::power::PowerLosses;
 use self::processes::Processes;
 use crate::load::gossipctl::{Script, Settings, failure};
 
@@ -42,8 +44,10 @@ pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<
 #[derive(Debug)]
 struct Job {
     list: List,
-    /// The folder of its stored results. The workers of every second job print their output instead.
+    /// The folder of its stored results. The workers of every second job print their output instead, unless the
+    /// run has power losses.
     results: Option<String>,
+    power_losses: Option<PowerLosses>,
     /// The first exit code that reported the job's outcome.
     exit_code: Option<i32>,
 }
@@ -65,34 +69,54 @@ impl Jobs {
         let file = self.settings.write(&format!("{}.txt", list.job), &list.items.join("\n"))?;
         // A fault can interrupt the command. The next call repeats it, which must be safe.
         if self.settings.succeed(&["run", "create", &list.job, "--lines", &file]).await.is_ok() {
-            let results = self.started.len().is_multiple_of(2).then(|| self.settings.path("results"));
+            let disk = self.settings.disk.clone();
+            let results = match &disk {
+                Some(disk) => Some(disk.root().to_string_lossy().into_owned()),
+                None => self.started.len().is_multiple_of(2).then(|| self.settings.path("results")),
+            };
+            let power_losses = disk.map(|disk| PowerLosses::plan(disk, self.settings.seed, &list));
             self.running = Some(Processes::start(&self.settings, &list.job, &self.script, results.as_deref())?);
-            self.started.push(Job { list, results, exit_code: None });
+            self.started.push(Job { list, results, power_losses, exit_code: None });
         }
         Ok(())
     }
 
-    async fn poll(&mut self) -> Result<()> {
+    /// Returns whether the power was cut. That also happens as soon as the job's outcome is reported.
+    async fn poll(&mut self) -> Result<bool> {
         sleep(POLL_INTERVAL).await;
-        let Some((processes, job)) = self.running.as_mut().zip(self.started.last_mut()) else { return Ok(()) };
+        let Some((processes, job)) = self.running.as_mut().zip(self.started.last_mut()) else { return Ok(false) };
         job.exit_code = processes.poll(&mut self.panics).await?;
-        if job.exit_code.is_some() {
-            self.stop().await;
+        let has_ended = job.exit_code.is_some();
+        let mut was_cut = false;
+        if let Some(power_losses) = &mut job.power_losses
+            && (has_ended || power_losses.take_due(&job.list)?)
+        {
+            processes.kill().await;
+            power_losses.cut(&self.settings.recorder).await?;
+            was_cut = true;
         }
-        Ok(())
+        if has_ended {
+            self.stop().await;
+        } else if was_cut {
+            *processes = Processes::start(&self.settings, &job.list.job, &self.script, job.results.as_deref())?;
+        }
+        Ok(was_cut)
     }
 
     async fn stop(&mut self) {
-        if let Some(processes) = self.running.take() {
+        if let Some(mut processes) = self.running.take() {
             processes.kill().await;
         }
     }
 
     async fn finish(mut self) -> Result<Vec<String>> {
         ensure!(!self.started.is_empty(), "no job could be created");
-        let deadline = Instant::now() + self.settings.liveness;
+        let mut deadline = Instant::now() + self.settings.liveness;
         while self.running.is_some() && Instant::now() < deadline {
-            self.poll().await?;
+            let was_cut = self.poll().await?;
+            if was_cut {
+                deadline = Instant::now() + self.settings.liveness;
+            }
         }
         self.stop().await;
         let output = processes::output(&self.settings)?;

@@ -235,6 +235,7 @@ pub const ALL: &[Planted] = &[
         ..with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"]))
     },
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
+    row("job-results-no-sync", Kind::JobWithFailures, Nemesis::PowerLoss, &["S4"]),
     always(row(lock::IGNORES_FENCE, Kind::Lock, Nemesis::None, &["S2"])),
     // The item must be added again and claimed while its last owner still works.
     Planted { min_time_limit: 20, ..row("removal-ends-lease", Kind::Rebalance, Nemesis::None, &["S1"]) },

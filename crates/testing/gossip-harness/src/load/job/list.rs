@@ -42,6 +42,13 @@ impl List {
         self.records(output).map(|(_, item)| item.to_owned()).collect()
     }
 
+    /// The number of distinct items of this job in result files, which have binary data between the outputs.
+    pub(super) fn count_stored(&self, contents: &str) -> usize {
+        let prefix = format!("processed {} ", self.job);
+        let records = contents.lines().filter_map(|line| line.split_once(&prefix)?.1.split_once(' '));
+        records.map(|(_, item)| item).collect::<BTreeSet<_>>().len()
+    }
+
     /// Whether the slow items ran in more than one shard.
     pub(super) fn was_split(&self, output: &str) -> bool {
         let slow = self.records(output).filter(|(_, item)| item.starts_with("slow-"));
@@ -73,5 +80,6 @@ mod tests {
         assert!(!list.was_split(output) && !list.reached_broken_worker(output));
         let output = format!("{output}processed job-1 a~0 slow-2\ndisk full in job-1\n");
         assert!(list.was_split(&output) && list.reached_broken_worker(&output));
+        assert_eq!(list.count_stored(&output.repeat(2).replace("processed", "\0processed")), 2);
     }
 }

@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use super::is_job_bug;
+use crate::faults::power_loss::missing_sync;
 use crate::load::gossipctl::{Script, Settings, Supervised};
 
 pub(super) const SCRIPT: &str = include_str!("../../../../../../jepsen/gossip-rs/resources/gossip-job");
@@ -23,7 +24,7 @@ pub(super) struct Processes(Vec<Supervised>);
 
 impl Processes {
     pub(super) fn start(settings: &Settings, job: &str, script: &Script, results: Option<&str>) -> Result<Self> {
-        let mutant = settings.mutant.iter().filter(|mutant| is_job_bug(mutant));
+        let mutant = settings.mutant.iter().filter(|mutant| is_job_bug(mutant) && missing_sync(mutant).is_none());
         let mutant: Vec<&str> = mutant.flat_map(|mutant| ["--mutant", mutant]).collect();
         let results: Vec<&str> = results.into_iter().flat_map(|folder| ["--results", folder]).collect();
         let workers = WORKERS.map(|(name, flags, arguments)| {
@@ -53,8 +54,8 @@ impl Processes {
     }
 
     /// Kills all processes. If the outcome was reported too early, the remaining items therefore stay unprocessed.
-    pub(super) async fn kill(self) {
-        for mut supervised in self.0 {
+    pub(super) async fn kill(&mut self) {
+        for supervised in &mut self.0 {
             // The process may have exited already.
             let _ = supervised.process.kill().await;
         }

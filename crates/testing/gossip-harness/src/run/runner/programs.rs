@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use super::CLOSERS;
 use crate::cluster::{Cluster, Watchdog};
 use crate::faults::hosts::Hosts;
+use crate::faults::power_loss::Disk;
 use crate::faults::schedule::Nemesis;
 use crate::load::gossipctl::{self, Settings};
 use crate::load::workload::Kind;
@@ -48,12 +49,14 @@ impl Programs {
         environment.push(watchdog.mark());
         let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.address).collect();
         let hosts = Arc::new(Hosts::open(&nodes, cluster.temporary_folder(), spec.seed).await?);
+        let loses_power = spec.workload == Kind::JobWithFailures && spec.schedule().loses_power();
         let settings = Settings {
             binary: gossipctl::binary(&spec.binary().map_err(anyhow::Error::msg)?),
             mutant: spec.mutant.clone(),
             endpoints: nodes.iter().map(ToString::to_string).collect(),
             environment,
             hosts: if spec.nemesis == Nemesis::None { Vec::new() } else { hosts.environments() },
+            disk: loses_power.then(|| Disk::create(&cluster.temporary_folder().join("results"))).transpose()?,
             has_old_nodes: spec.old_bin.is_some(),
             recorder: recorder.clone(),
             process: i64::try_from(spec.concurrency + CLOSERS)?,
