@@ -3,6 +3,8 @@
 
 # Each item is result|seconds|name|detail.
 steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked=''
+# The names of the steps that --strict may skip, each between two |, and the number of other skipped steps.
+may_skip='|' forbidden_skips=0
 
 # read_options ARGUMENTS...: the options of tools/test.
 # shellcheck disable=SC2034 # for that script
@@ -13,8 +15,9 @@ read_options() {
             --all:* | --rest:*) part=${1#--} && shift ;;
             --install:*) may_install=yes && shift ;;
             --strict:*) strict=yes && shift ;;
+            --may-skip:value) may_skip+="$2|" && shift 2 ;;
             --result-file:value) result_file=$2 && shift 2 ;;
-            *) echo "$0: $1: the options are --all, --rest, --install, --strict and --result-file FILE" >&2 && exit 254 ;;
+            *) echo "$0: $1: the options are --all, --rest, --install, --strict, --may-skip STEP and --result-file FILE" >&2 && exit 254 ;;
         esac
     done
     [[ $strict:$part != yes:quick ]] || part=all
@@ -66,6 +69,7 @@ run_steps() {
 skip() {
     printf '\nskipped: %s (%s)\n' "$1" "$2"
     skipped=$((skipped + 1)) && steps+=("skipped|0|$1|$2")
+    [[ $may_skip == *"|$1|"* ]] || forbidden_skips=$((forbidden_skips + 1))
 }
 
 # skip_the_rest WHY: every later step is listed as skipped.
@@ -85,8 +89,8 @@ finish() {
     printf '%-8s %5d s\n\n%d passed, %d failed, %d skipped\n' total "$SECONDS" "$passed" "$failed" "$skipped"
     [[ -z $result_file ]] || printf '{"steps": [%s\n]}\n' "$json" >"$result_file" || exit 1
     [[ $failed == 0 ]] || exit 1
-    if [[ $strict == yes && $skipped != 0 ]]; then
-        echo "$0: --strict does not allow skipped steps" >&2
+    if [[ $strict == yes && $forbidden_skips != 0 ]]; then
+        echo "$0: --strict does not allow $forbidden_skips of the skipped steps" >&2
         exit 1
     fi
     exit 0

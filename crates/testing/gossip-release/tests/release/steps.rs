@@ -20,7 +20,9 @@ fn with_real_script() -> Checkout {
     for name in ["shellcheck", "actionlint", "cargo-deny", "clj-kondo", "cargo-semver-checks", "sqlite3", "rustup"] {
         checkout.script(&format!("path/{name}"), "true");
     }
-    for name in ["path/npm", "path/ruff", "path/mypy", "path/pytest", "tools/format-clojure", "tools/readme"] {
+    for name in
+        ["path/npm", "path/ruff", "path/mypy", "path/pytest", "tools/format-clojure", "tools/readme", "tools/fuzz"]
+    {
         checkout.script(name, "true");
     }
     checkout.script("target/debug/gossip-verify", "true");
@@ -47,6 +49,8 @@ fn a_skipped_step_fails_strict_mode_and_makes_the_tier_unknown() {
     let checkout = with_steps("step first true; skip lint 'no linter'");
     checkout.expect(0, "make test");
     checkout.expect(2, "make test ARGS=--strict");
+    checkout.expect(0, "tools/test --strict --may-skip lint --may-skip first");
+    checkout.expect(1, "tools/test --strict --may-skip 'lint Python'");
     checkout.expect(254, "tools/test --strikt");
     checkout.expect(2, "tools/nightly test");
     checkout.assert_row("test|lint|-|-|-|skipped|#|-|no linter|SEARCH_SEEDS=1 make test-all");
@@ -150,4 +154,13 @@ fn only_the_nightly_searches_for_new_seeds() {
     checkout.expect(1, "tools/nightly test");
     checkout.expect(2, "tools/signoff 1 test");
     assert!(checkout.read("signoff-1.md").contains("| test | 1 valid |"));
+}
+
+#[test]
+fn a_warning_in_a_c_file_fails_the_lint() {
+    let checkout = Checkout::new();
+    checkout.write("a.c", "int same(int value) { return value; }");
+    checkout.expect(0, "tools/lint c");
+    checkout.write("b.c", "int zero(int value) { return 0; }");
+    assert!(checkout.expect(123, "tools/lint c").contains("unused parameter"));
 }
