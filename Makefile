@@ -37,7 +37,7 @@ sim: ## Simulator: sweep the three levels for about a minute, print the coverage
 	$(CARGO) run --release --locked --bin gossip-sim -- sweep --levels 1,2,3 $(ARGS)
 
 sim-client: ## Simulator: the real server and client under faults, for a minute
-	$(CARGO) run --release --locked --manifest-path crates/testing/gossip-client-sim/Cargo.toml --target-dir target/client-sim -- sweep $(ARGS)
+	CARGO="$(CARGO)" tools/sim-client $(ARGS)
 
 maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs maelstrom on PATH or in MAELSTROM
 	CARGO="$(CARGO)" tools/maelstrom $(ARGS)
@@ -81,7 +81,7 @@ check: ## Format and lint, changing nothing
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets --features peers -- -D warnings
 
-lint: ## Lint shell scripts, Python, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo, npm
+lint: ## Lint shell scripts, C, Python, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo, npm
 	tools/lint
 
 fix: ## Format and apply what the linter can fix

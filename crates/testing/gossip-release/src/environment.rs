@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
 use crate::process::{command, output};
+use crate::rows;
 use crate::settings::{Tier, variable};
 
 /// The file with one entry on each line: its name, a tab and its value.
@@ -19,6 +20,8 @@ pub(crate) const COMMIT: &str = "commit";
 pub(crate) const MASTER_SEED: &str = "master seed";
 /// The key of the entry with the durations of the runs.
 pub(crate) const SIZES: &str = "sizes";
+/// The key of the entry with the origin of the programs that ran as real nodes.
+pub(crate) const PROGRAMS: &str = "programs";
 /// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
 
@@ -59,6 +62,11 @@ impl Facts {
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The distinct values of an entry, over all machines.
+    pub(crate) fn values(&self, name: &str) -> Vec<&str> {
+        rows::distinct(self.0.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str()))
     }
 
     /// The time that a tier took, summed over all machines.
@@ -106,14 +114,6 @@ impl Checkout {
     pub(crate) fn describe(&self) -> String {
         format!("{}{}", self.commit, if self.has_changes { " with changes" } else { "" })
     }
-}
-
-/// An entry with the digest of each shipped program that the runs on real nodes start.
-pub(crate) fn program_digests() -> [(String, String); 3] {
-    ["gossip-worker", "gossipctl", "gossip-scan"].map(|program| {
-        let digest = fs::read(format!("target/release/{program}")).map(|bytes| format!("{:x}", Sha256::digest(bytes)));
-        (format!("SHA-256 of {program}"), digest.unwrap_or_else(|_| "not found".into()))
-    })
 }
 
 /// The time in UTC: `2026-11-23T10:15:30Z`.

@@ -4,6 +4,7 @@
 //! a control run without a bug. If the control does not pass, a failure with a bug proves nothing.
 
 use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -17,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use crate::jepsen::{self, Outcome, Runner};
 use crate::plan::{self, Run};
 use crate::pool::{self, Next};
-use crate::process;
 use crate::rows::{self, Verdict};
 use crate::settings::{self, BadInput};
+use crate::{process, results};
 
 /// The name of a run without a bug.
 pub(crate) const CONTROL: &str = "control";
@@ -147,6 +148,7 @@ pub(crate) struct Searcher {
     seconds: u64,
     /// The folder for the table, the result file and each run.
     pub(crate) out: PathBuf,
+    _lock: File,
 }
 
 impl Searcher {
@@ -154,20 +156,24 @@ impl Searcher {
     pub(crate) fn new(master_seed: String, names: &[String]) -> Result<Searcher> {
         let selects = |name: &str, bug: &Planted| name == bug.label() || (name == PROPERTIES && bug.property.is_some());
         let is_wanted = |bug: &&Planted| names.is_empty() || names.iter().any(|name| selects(name, bug));
+        // A search for only some bugs must not overwrite the table for all bugs.
+        let out = PathBuf::from(if names.is_empty() { "target/jepsen-mutants" } else { "target/jepsen-mutants-some" });
         Ok(Searcher {
             master_seed,
             bugs: plan::jepsen_mutants().filter(is_wanted).collect(),
             tries: settings::number("JEPSEN_MUTANT_TRIES", 4)?,
             seconds: settings::number("JEPSEN_MUTANT_SECONDS", 30)?,
-            // A search for only some bugs must not overwrite the table for all bugs.
-            out: if names.is_empty() { "target/jepsen-mutants" } else { "target/jepsen-mutants-some" }.into(),
+            _lock: results::lock(&out)?,
+            out,
         })
     }
 
     pub(crate) fn run(&self) -> Result<Searches> {
         let mut clusters = Runner::for_each_cluster()?;
-        process::remove(&self.out)?;
-        process::create_folder(&self.out)?;
+        // The folder itself holds the lock.
+        for entry in fs::read_dir(&self.out)? {
+            process::remove(&entry?.path())?;
+        }
         let built = process::command("tools/build-mutants").status().context("starting tools/build-mutants")?;
         ensure!(built.success(), "the build with planted bugs failed");
         stdout::text(format_args!("master seed {}\n{HEADER}", self.master_seed));
@@ -220,7 +226,8 @@ impl Searcher {
         search
     }
 
-    /// Tries seeds until one catches the bug. The bug counts as missed only if some run had a verdict.
+    /// Tries seeds until one catches the bug, or a run is unexplained. The bug counts as missed only if some run had a
+    /// verdict.
     fn search(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = self.undecided(&bug.label(), bug);
         let mut decided = false;
@@ -230,7 +237,11 @@ impl Searcher {
                 search.silent_checkers = bug.silent_checkers(result).into_iter().map(str::to_owned).collect();
             }
             let is_caught = failed.is_some() && search.silent_checkers.is_empty();
+            let is_repeatable = outcome.outcome.is_repeatable;
             let status = search.note(outcome);
+            if status == Status::Unknown && !is_repeatable {
+                return search;
+            }
             if status == Status::Fail && is_caught {
                 return Search { verdict: Status::Pass, ..search };
             }

@@ -11,6 +11,7 @@ mod nightly;
 mod plan;
 mod pool;
 mod process;
+mod programs;
 mod results;
 mod rows;
 mod settings;

@@ -7,11 +7,11 @@ use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
 use crate::environment::{self, Checkout};
-use crate::process;
 use crate::results::{self, Results};
 use crate::rows::{Row, Verdict};
 use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::{self, Record};
+use crate::{process, programs};
 
 pub(crate) fn command(selection: Selection) -> Result<Status> {
     let timestamp = environment::now().replace(['-', ':'], "");
@@ -42,6 +42,9 @@ pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<S
         tiers.extend(Tier::ALL.into_iter().filter(|tier| *tier != Tier::Test));
     }
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
+    if tiers.iter().any(|tier| Tier::WITH_CLUSTER.contains(tier)) {
+        programs::prepare(&record.settings.programs)?;
+    }
     process::catch_signals()?;
 
     let mut stop_reason = None;

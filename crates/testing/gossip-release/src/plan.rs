@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use anyhow::Result;
 use gossip_harness::mutants::{self, Planted};
 use gossip_harness::schedule::Nemesis;
+use gossip_harness::workload::Kind;
 use sha2::{Digest, Sha256};
 
 use crate::settings::{Purpose, Selection, Settings, Tier};
@@ -13,6 +14,9 @@ use crate::suite::Suite;
 
 /// The simulator's fault levels.
 pub(crate) const LEVELS: [&str; 3] = ["1", "2", "3"];
+
+/// The name of the row of `make sim-client`.
+pub(crate) const CLIENT_SIMULATION: &str = "sim-client";
 
 /// The checks of `tools/lint` that compare this commit with the last release.
 pub(crate) const COMPATIBILITY_CHECKS: [&str; 2] = ["contract", "api"];
@@ -35,6 +39,19 @@ const HELD_LEVEL: u32 = 2;
 /// The most workloads that a nemesis meets by rotation.
 const ROTATING_WORKLOADS: usize = 2;
 
+/// The workloads that a sign-off runs under each main nemesis.
+const MAIN_WORKLOADS: [Kind; 9] = [
+    Kind::ShardAcquisition,
+    Kind::LeaseExclusivity,
+    Kind::CheckpointFence,
+    Kind::SplitCorrectness,
+    Kind::ConcurrentAcquisition,
+    Kind::CrashRecovery,
+    Kind::FullPartition,
+    Kind::AsymmetricPartition,
+    Kind::ProcessPause,
+];
+
 /// One test run, on local processes or with Jepsen.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
@@ -47,6 +64,10 @@ pub(crate) struct Run {
     pub(crate) long_faults: bool,
     /// Whether the cluster stays at [`HELD_LEVEL`]. Only the local tier supports this.
     pub(crate) holds_level: bool,
+    /// Whether the nodes have the server's defaults instead of the test tuning.
+    pub(crate) shipped_settings: bool,
+    /// The number of workers. Only the [`acceptance_runs`] set it.
+    pub(crate) concurrency: Option<u64>,
 }
 
 impl Run {
@@ -61,7 +82,13 @@ impl Run {
             tls: false,
             long_faults: false,
             holds_level: false,
+            shipped_settings: false,
+            concurrency: None,
         }
+    }
+
+    pub(crate) fn is_acceptance(&self) -> bool {
+        self.concurrency.is_some()
     }
 
     /// Whether the nodes start on the last release.
@@ -71,8 +98,15 @@ impl Run {
 
     /// The options of this run. `root` is the path to the checkout from the tier's working directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
-        let Run { workload, nemesis, nodes, seconds, tls, long_faults, holds_level } = self;
+        let Run { workload, nemesis, nodes, seconds, tls, long_faults, holds_level, shipped_settings, concurrency } =
+            self;
         let mut options = format!("--workload {workload} --nemesis {nemesis} --nodes {nodes} --time-limit {seconds}");
+        if let Some(concurrency) = concurrency {
+            options += &format!(" --concurrency {concurrency}");
+        }
+        if *shipped_settings {
+            options += " --node-flags=";
+        }
         if *long_faults {
             options += " --long-faults";
         }
@@ -95,6 +129,7 @@ impl Run {
             self.tls.then_some("tls"),
             self.long_faults.then_some("long-faults"),
             self.holds_level.then_some("held-level"),
+            self.is_acceptance().then_some("acceptance"),
         ];
         key.into_iter().chain(features.into_iter().flatten().map(str::to_owned)).collect()
     }
@@ -108,22 +143,23 @@ pub(crate) fn suite(tier: Tier) -> Result<Suite> {
 /// changes a run.
 pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
-    let mut runs = pairs(tier, &suite(tier)?, settings);
-    runs.extend(feature_runs(*time_limit));
+    let mut runs = Vec::from(feature_runs(*time_limit));
     if tier == Tier::Jepsen {
-        runs.extend(long_limit.iter().flat_map(|&seconds| long_runs().map(|run| Run { seconds, ..run })));
+        runs.extend(long_limit.iter().flat_map(|&seconds| long_runs(seconds, settings)));
     } else {
         runs.push(Run::new("crash-recovery", "fault-points", FAULT_POINT_SECONDS.max(*time_limit)));
         runs.push(Run { holds_level: true, ..Run::new("split-correctness", "combined", *time_limit) });
+        runs.push(Run::new("job-with-failures", "power-loss", *time_limit));
     }
-    // With some time limits, one of these is also among the pairs.
+    runs.extend(pairs(tier, &suite(tier)?, settings));
+    // A run above may also be among the pairs.
     let mut keys = HashSet::new();
     runs.retain(|run| is_selected(run, selection) && keys.insert(run.key()));
     if tier == Tier::Jepsen {
         runs = runs.into_iter().skip(selection.part.number - 1).step_by(selection.part.count).collect();
     }
     // Overlapping faults are the most likely to fail. A long run at the end would leave processors idle.
-    runs.sort_by_key(|run| (run.nemesis != Nemesis::Combined.name(), Reverse(run.seconds)));
+    runs.sort_by_key(|run| (!run.is_acceptance(), run.nemesis != Nemesis::Combined.name(), Reverse(run.seconds)));
     Ok(runs)
 }
 
@@ -132,7 +168,7 @@ fn is_selected(run: &Run, selection: &Selection) -> bool {
     allows(&selection.workload, &run.workload) && allows(&selection.nemesis, &run.nemesis)
 }
 
-/// The nemeses under which a tier runs every workload, each with its number of nodes.
+/// The nemeses under which a nightly runs every workload, each with its number of nodes.
 pub(crate) fn main_nemeses(tier: Tier) -> &'static [(Nemesis, usize)] {
     match tier {
         Tier::Jepsen => &[
@@ -147,7 +183,13 @@ pub(crate) fn main_nemeses(tier: Tier) -> &'static [(Nemesis, usize)] {
     }
 }
 
-/// Every workload under the main nemeses, and each other nemesis with workloads that the master seed selects.
+/// Whether a sign-off requires this workload under one of the [`main_nemeses`].
+pub(crate) fn is_required(workload: &str, main: Nemesis) -> bool {
+    main == Nemesis::Combined || MAIN_WORKLOADS.iter().any(|kind| kind.name() == workload)
+}
+
+/// The workloads under the main nemeses, and each other nemesis with workloads that the master seed selects. Every
+/// second run has the shipped settings, and the master seed selects which.
 ///
 /// The runs are ordered by nemesis, so that a part has the same nemeses every night.
 fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
@@ -159,24 +201,53 @@ fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
         _ => ROTATING_WORKLOADS,
     };
     let mut runs = Vec::new();
-    for nemesis in &suite.nemeses {
+    let is_reduced = settings.purpose == Purpose::Signoff && !settings.selection.has_all_pairs();
+    let offset = seed_for(&settings.master_seed, ["settings"]) as usize;
+    for (nemesis, first) in suite.nemeses.iter().zip(offset..) {
+        let run = |(workload, number): (&String, usize)| Run {
+            shipped_settings: number.is_multiple_of(2),
+            ..Run::new(workload, nemesis, settings.time_limit)
+        };
         if let Some(&(main, nodes)) = main_nemeses(tier).iter().find(|(main, _)| main.name() == *nemesis) {
-            let seconds = if main == Nemesis::Combined { settings.time_limit } else { settings.single_fault_limit };
-            runs.extend(suite.workloads.iter().map(|workload| Run { nodes, ..Run::new(workload, nemesis, seconds) }));
+            let seconds = match (tier, main) {
+                (Tier::Jepsen, Nemesis::Combined) => settings.combined_limit,
+                (Tier::Jepsen, _) => settings.single_fault_limit,
+                _ => settings.time_limit,
+            };
+            let all = suite.workloads.iter().zip(first..).map(|numbered| Run { nodes, seconds, ..run(numbered) });
+            runs.extend(all.filter(|run| !is_reduced || is_required(&run.workload, main)));
         } else {
-            runs.extend(shuffled[..rotating].iter().map(|workload| Run::new(workload, nemesis, settings.time_limit)));
+            runs.extend(shuffled[..rotating].iter().copied().zip(first..).map(run));
             shuffled.rotate_left(ROTATING_WORKLOADS);
         }
     }
     runs
 }
 
-/// Jepsen's long runs, with the seconds of load that a sign-off requires.
-pub(crate) fn long_runs() -> [Run; 2] {
+/// The three Jepsen runs with which a sign-off begins, at the length that it requires.
+pub(crate) fn acceptance_runs() -> [Run; 3] {
+    let run = |workload, nemesis, nodes, seconds, concurrency| Run {
+        nodes,
+        concurrency: Some(concurrency),
+        shipped_settings: true,
+        ..Run::new(workload, nemesis, seconds)
+    };
     [
-        Run { nodes: 5, ..Run::new("full-lifecycle", "combined", 300) },
-        Run::new("lease-exclusivity", "pause-random-node", 120),
+        run("full-lifecycle", "combined", 5, 300, 20),
+        run("lease-exclusivity", "pause-random-node", 3, 120, 5),
+        run("shard-acquisition", "partition-random-halves", 3, 60, 10),
     ]
+}
+
+/// The acceptance runs, of which the longest lasts `limit` seconds, and the nightly's endurance run.
+fn long_runs(limit: u64, settings: &Settings) -> Vec<Run> {
+    let [longest, others @ ..] = acceptance_runs();
+    let mut runs = vec![Run { seconds: limit, ..longest }];
+    runs.extend(others.map(|run| Run { seconds: run.seconds.min(limit), ..run }));
+    if settings.purpose == Purpose::Nightly {
+        runs.push(Run { nodes: 5, ..Run::new("full-lifecycle", "combined", settings.endurance_limit) });
+    }
+    runs
 }
 
 /// The local and Jepsen runs in addition to the matrix: with TLS, an upgrade from the last release, and with

@@ -88,7 +88,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// A row whose command repeats the whole tier.
+    /// A row without a command. Unless it gets one, it is recorded with the command that repeats the whole tier.
     pub(crate) fn new(tier: Tier, what: &str, verdict: Verdict, note: impl Into<String>) -> Row {
         Row {
             tier,
@@ -100,7 +100,7 @@ impl Row {
             seconds: None,
             checks: String::new(),
             note: note.into(),
-            command: format!("make nightly ARGS={}", tier.name()),
+            command: String::new(),
         }
     }
 
@@ -149,6 +149,18 @@ impl Row {
     /// Whether the run saw something that no repeat may replace.
     pub(crate) fn has_finding(&self) -> bool {
         self.verdict.status() == Some(Status::Fail) || self.value::<u64>(counts::UNEXPLAINED).is_some()
+    }
+
+    /// Whether both rows have the same outcome of the same run. Two different problems are never the same outcome.
+    pub(crate) fn duplicates(&self, other: &Row) -> bool {
+        let is_same_test = self.tier == other.tier && self.what == other.what && self.nemesis == other.nemesis;
+        let is_same_run = is_same_test && self.seed == other.seed && self.command == other.command;
+        is_same_run && self.verdict == other.verdict && (!self.is_problem() || self.note == other.note)
+    }
+
+    /// Whether the nodes ran without the test tuning.
+    pub(crate) fn has_shipped_settings(&self) -> bool {
+        self.command.contains(" --node-flags")
     }
 
     /// The row as an item of a list.

@@ -34,12 +34,12 @@ impl Tier {
     /// The tiers that run real nodes.
     pub(crate) const WITH_CLUSTER: [Tier; 2] = [Tier::Local, Tier::Jepsen];
 
-    /// In the order in which they run. Those that are most likely to fail come first.
+    /// In the order in which they run. Jepsen's acceptance runs come first.
     pub(crate) const ALL: [Tier; 12] = [
+        Tier::Jepsen,
         Tier::Local,
         Tier::Simulation,
         Tier::Test,
-        Tier::Jepsen,
         Tier::Mutants,
         Tier::JepsenMutants,
         Tier::Compatibility,
@@ -152,11 +152,22 @@ pub(crate) enum Purpose {
     Signoff,
 }
 
+/// The origin of the programs that the tiers `local` and `jepsen` test.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Programs {
+    /// `make build`.
+    Built,
+    /// `make dist`.
+    Dist,
+    Archive(PathBuf),
+}
+
 /// Everything that determines one nightly run.
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) purpose: Purpose,
     pub(crate) selection: Selection,
+    pub(crate) programs: Programs,
     /// The master seed. It is kept as text, because the other seeds are derived from it exactly as it was typed.
     pub(crate) master_seed: String,
     pub(crate) simulation_seconds: u64,
@@ -166,8 +177,12 @@ pub(crate) struct Settings {
     pub(crate) time_limit: u64,
     /// The same under Jepsen's main nemeses other than `combined`, which each repeat one kind of fault.
     pub(crate) single_fault_limit: u64,
-    /// Seconds of load in Jepsen's long runs. `None` skips those runs.
+    /// The same under `combined` in Jepsen.
+    pub(crate) combined_limit: u64,
+    /// Seconds of load in the longest acceptance run. `None` skips those runs and the endurance run.
     pub(crate) long_limit: Option<u64>,
+    /// Seconds of load in the nightly's endurance run.
+    pub(crate) endurance_limit: u64,
     /// Concurrent runs of the tiers local and mutants.
     pub(crate) jobs: u64,
     /// The folder for the results.
@@ -187,12 +202,19 @@ impl Settings {
         Ok(Settings {
             purpose,
             selection,
+            programs: match variable("NIGHTLY_ARCHIVE").as_deref() {
+                None => Programs::Built,
+                Some("dist") => Programs::Dist,
+                Some(path) => Programs::Archive(path.into()),
+            },
             master_seed,
             simulation_seconds: number("NIGHTLY_SIM_SECONDS", if is_signoff { 240 } else { 3600 })?,
             simulation_jobs: number("NIGHTLY_SIM_JOBS", processors())?,
             time_limit: number("NIGHTLY_TIME_LIMIT", 30)?,
-            single_fault_limit: number("NIGHTLY_TIME_LIMIT", if is_signoff { 20 } else { 30 })?,
+            single_fault_limit: number("NIGHTLY_TIME_LIMIT", if is_signoff { 35 } else { 30 })?,
+            combined_limit: number("NIGHTLY_TIME_LIMIT", if is_signoff { 110 } else { 30 })?,
             long_limit: (!no_long_runs).then_some(long_limit),
+            endurance_limit: number("NIGHTLY_ENDURANCE_LIMIT", 1800)?,
             jobs: number("NIGHTLY_JOBS", default_jobs())?,
             out,
         })
@@ -200,13 +222,19 @@ impl Settings {
 
     /// The durations, as they are recorded with the results.
     pub(crate) fn sizes(&self) -> String {
-        let Settings { simulation_seconds, time_limit, single_fault_limit, .. } = self;
-        let shortest =
-            if single_fault_limit < time_limit { format!("{single_fault_limit} or ") } else { String::new() };
+        let Settings { simulation_seconds, time_limit, combined_limit, .. } = self;
+        let longest = if combined_limit > time_limit { format!(" to {combined_limit}") } else { String::new() };
         let long_limit = self.long_limit.unwrap_or(0);
         format!(
-            "simulation {simulation_seconds} s, each run {shortest}{time_limit} s, each long Jepsen run {long_limit} s"
+            "simulation {simulation_seconds} s, each run {time_limit}{longest} s, acceptance runs up to {long_limit} s"
         )
+    }
+
+    /// The command that repeats a whole tier.
+    pub(crate) fn command_of(&self, tier: Tier) -> String {
+        // A finished sign-off does not run again under its own version.
+        let target = if self.purpose == Purpose::Signoff { "signoff VERSION=repeat" } else { "nightly" };
+        format!("NIGHTLY_SEED={} make {target} ARGS={}", self.master_seed, tier.name())
     }
 }
 

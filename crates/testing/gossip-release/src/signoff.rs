@@ -47,12 +47,12 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
         from.push(run_nightly(selection, work.join(results::SIGNOFF_FOLDER), &checkout.commit)?);
     }
 
-    let mut rows = Vec::new();
+    let mut rows: Vec<Row> = Vec::new();
     let mut facts = Facts::default();
     let mut gaps = Vec::new();
     let mut merged = HashMap::new();
     for folder in &from {
-        let (its_rows, its_facts) = read_folder(folder, &checkout.commit).map_err(BadInput)?;
+        let (mut its_rows, its_facts) = read_folder(folder, &checkout.commit).map_err(BadInput)?;
         let contents = (rows::to_tsv(&its_rows), its_facts.to_tsv());
         if let Some(other) = merged.insert(contents, folder) {
             stdout::line(format_args!(
@@ -65,10 +65,11 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
         if its_facts.get(environment::ENDED).is_none() {
             gaps.push(format!("{}: nightly did not finish there", folder.display()));
         }
+        its_rows.retain(|row| !rows.iter().any(|earlier| row.duplicates(earlier)));
         rows.extend(its_rows);
         facts.0.extend(its_facts.0);
     }
-    gaps.extend(gaps::find(&rows)?);
+    gaps.extend(gaps::find(&rows, &facts)?);
     let untested = untested::find(&rows)?;
 
     // Files are written only now, so that a rejected command leaves the previous document and its rows unchanged.

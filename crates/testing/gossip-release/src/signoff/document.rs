@@ -15,10 +15,14 @@ use crate::settings::Tier;
 
 const VALID: &str = "\
 **Valid** means that every required test ran at this commit and passed, and that every planted bug was caught. Required
-are `make test-all`, the compatibility checks, the simulator's three levels, Maelstrom, and runs on real nodes. Those
-must cover each workload under six nemeses in Jepsen, every other nemesis, TLS, an upgrade, long faults, each guarantee
-below, and the required RPCs, error reasons and rare events. A failed test or a missed bug makes the verdict INVALID.
-Anything missing or undecided makes it unknown.";
+are `make test-all`, the compatibility checks, the simulations, Maelstrom, and runs on real nodes with the programs of
+`make dist`. Those must cover the three acceptance runs and nine workloads under six nemeses in Jepsen, every other
+workload and nemesis, TLS, an upgrade, long faults, each guarantee below, and the required RPCs, error reasons and rare
+events. A failed test or a missed bug makes the verdict INVALID. Anything missing or undecided makes it unknown.";
+
+const SETTINGS: &str = "\
+Shipped settings are the server's defaults. Clock skew, fault points, disk faults and the local tier's proxies add a test
+hook to them. In the other runs, the seed tunes internal sizes, so that rare events are frequent.";
 
 const EVENTS: &str = "\
 These verdicts cover only the runs on real nodes that are listed here. An event is a call or an observation that could
@@ -51,8 +55,7 @@ impl Document<'_> {
 
     /// The distinct values of an environment entry.
     fn fact(&self, name: &str) -> String {
-        let values = self.facts.0.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str());
-        rows::distinct(values).join("; ")
+        self.facts.values(name).join("; ")
     }
 
     /// The number of planted bugs that were caught, for example `20 of 21`.
@@ -84,23 +87,31 @@ impl Document<'_> {
         format!("{}, and {repeats} more to repeat an unknown verdict", runs.count())
     }
 
+    fn shipped_settings(&self, tier: Tier) -> String {
+        let runs = self.rows.iter().filter(|row| row.tier == tier && !row.seed.is_empty());
+        let shipped = runs.clone().filter(|row| row.has_shipped_settings());
+        format!("{} of {} in {}", shipped.count(), runs.count(), tier.name())
+    }
+
     fn overview(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
         writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
         writeln!(f, "| version of the programs | {} |", self.program_version())?;
-        for name in [environment::COMMIT, environment::MASTER_SEED] {
+        for name in [environment::COMMIT, environment::PROGRAMS, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
         let seconds = Tier::ALL.into_iter().filter_map(|tier| self.facts.seconds(tier)).reduce(u64::saturating_add);
         writeln!(f, "| running time | {} |", time(seconds))?;
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
+        let shipped = Tier::WITH_CLUSTER.map(|tier| self.shipped_settings(tier));
+        writeln!(f, "| runs with shipped settings | {} |", shipped.join(", "))?;
         writeln!(f, "| longest outage with a healthy majority | {} |", self.longest_outage(counts::HEALTHY_OUTAGE_MS))?;
         writeln!(f, "| longest outage | {} |", self.longest_outage(counts::OUTAGE_MS))?;
         let coverage = coverage::summary(&rows::total_counts(Tier::Local, self.rows));
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
-        writeln!(f, "\n{VALID}\n\n{OUTAGES}")
+        writeln!(f, "\n{VALID}\n\n{SETTINGS}\n\n{OUTAGES}")
     }
 
     fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,7 +153,8 @@ impl Document<'_> {
 
     fn environment(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n## Environment\n\n| | |\n|---|---|")?;
-        let shown_above = [environment::COMMIT, environment::MASTER_SEED, environment::SECONDS_OF];
+        let shown_above =
+            [environment::COMMIT, environment::PROGRAMS, environment::MASTER_SEED, environment::SECONDS_OF];
         for name in rows::distinct(self.facts.0.iter().map(|(name, _)| name.as_str())) {
             if !shown_above.iter().any(|shown| name.starts_with(shown)) {
                 writeln!(f, "| {name} | {} |", self.fact(name))?;
@@ -176,7 +188,7 @@ impl fmt::Display for Document<'_> {
         writeln!(
             f,
             "Each row below ends with the command that repeats it at this commit. Run it in the root of the checkout, with \
-             `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats a sign-off's rows, given the same \
+             `target/packaged` and then `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats a sign-off's rows, given the same \
              sizes, tiers and filters. `tools/nightly` repeats those of a nightly run.",
             self.fact(environment::MASTER_SEED),
             self.version

@@ -8,14 +8,19 @@ use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
 
 use super::guarantees;
+use crate::environment::{self, Facts};
 use crate::plan::{self, Run};
+use crate::programs;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
 use crate::suite::Suite;
 
 /// Returns one message for each missing test.
-pub(super) fn find(rows: &[Row]) -> Result<Vec<String>> {
+pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
     let mut gaps = Vec::new();
+    if !matches!(facts.values(environment::PROGRAMS)[..], [origin] if origin != programs::BUILT) {
+        gaps.push("the tiers local and jepsen did not test one archive from `make dist`".into());
+    }
     for tier in Tier::of_signoff() {
         let mut add = |text: String| gaps.push(format!("tier {}: {text}", tier.name()));
         let of_tier = rows.iter().filter(|row| row.tier == tier);
@@ -60,24 +65,28 @@ fn missing(tier: Tier, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>
     Ok(match tier {
         Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak | Tier::Fuzz | Tier::Cost => Vec::new(),
         Tier::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
-        Tier::Simulation => vec![("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into()))],
+        Tier::Simulation => vec![
+            ("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into())),
+            ("sweeps", named(vec![plan::CLIENT_SIMULATION.into()])),
+        ],
         Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(Planted::label).collect()))],
         Tier::JepsenMutants => {
             vec![("planted bugs", named(mutants::OF_PROPERTIES.iter().map(Planted::label).collect()))]
         }
         Tier::Local | Tier::Jepsen => {
-            let long_runs = if tier == Tier::Jepsen { &plan::long_runs()[..] } else { &[] };
+            let acceptance_runs = if tier == Tier::Jepsen { &plan::acceptance_runs()[..] } else { &[] };
             let Suite { workloads, mut nemeses } = plan::suite(tier)?;
             nemeses.retain(|nemesis| rows.iter().all(|row| row.nemesis != *nemesis));
             let mut pairs = Vec::new();
             for &(nemesis, nodes) in plan::main_nemeses(tier) {
-                pairs.extend(workloads.iter().map(|workload| Run { nodes, ..Run::new(workload, &nemesis.name(), 1) }));
+                let required = workloads.iter().filter(|workload| plan::is_required(workload, nemesis));
+                pairs.extend(required.map(|workload| Run { nodes, ..Run::new(workload, &nemesis.name(), 1) }));
             }
             let long_name = |run: &Run| format!("{} on {} nodes for {} s", pair_name(run), run.nodes, run.seconds);
             vec![
                 ("pairs of workload and nemesis", runs(&pairs, pair_name)),
                 ("nemeses", nemeses),
-                ("pairs under long load", runs(long_runs, long_name)),
+                ("acceptance tests", runs(acceptance_runs, long_name)),
                 ("tests of TLS, upgrade and long faults", runs(&plan::feature_runs(1), pair_name)),
             ]
         }
@@ -91,10 +100,11 @@ fn pair_name(run: &Run) -> String {
 /// Whether the row is for this run, with at least as much load. The row's command contains its options.
 fn covers(row: &Row, run: &Run) -> bool {
     let words = || row.command.split(' ');
-    let seconds = words().skip_while(|word| *word != "--time-limit").nth(1).and_then(|word| word.parse().ok());
+    let number = |flag| words().skip_while(|word| *word != flag).nth(1).and_then(|word| word.parse::<u64>().ok());
     (&row.what, &row.nemesis, row.nodes.parse()) == (&run.workload, &run.nemesis, Ok(run.nodes))
         && words().any(|word| word == "--tls") == run.tls
         && words().any(|word| word == "--long-faults") == run.long_faults
         && words().any(|word| word == "--hold-level") == run.holds_level
-        && seconds.is_some_and(|seconds: u64| seconds >= run.seconds)
+        && (!run.is_acceptance() || (row.has_shipped_settings() && number("--concurrency") == run.concurrency))
+        && number("--time-limit").is_some_and(|seconds| seconds >= run.seconds)
 }

@@ -8,7 +8,8 @@ use crate::rows::{Row, Verdict};
 use crate::settings::Tier;
 
 /// What no tier tests.
-const LIMITS: [&str; 2] = [
+const LIMITS: [&str; 3] = [
+    "The parts that the manual lists as [not tested under faults](docs/verify/guarantees.md#not-tested-under-faults).",
     "Nodes on separate machines, faults of real hardware, and systems other than those under *Environment*.",
     "Installation and deployment, which `make test-dist test-deploy` tests.",
 ];

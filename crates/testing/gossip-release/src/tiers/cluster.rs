@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 
 use super::record::Record;
 use super::released;
-use crate::environment;
 use crate::plan::{self, Run};
+use crate::programs;
 use crate::rows::Row;
 use crate::settings::Tier;
 
@@ -21,7 +21,8 @@ pub(super) fn run_plan<W: Send>(
     let runs = plan::runs(tier, record.settings)?;
     // The build comes before all runs, because it would starve them.
     let built = if runs.iter().any(Run::is_upgrade) { released::build(record) } else { Ok(()) };
-    let digests = environment::program_digests();
+    let tested = &record.settings.programs;
+    let digests = programs::facts(tested);
     record.facts.0.extend(digests.clone());
 
     let steps = runs.into_iter().map(|run| (format!("{}-{}", tier.name(), run.key().join("-")), run)).collect();
@@ -33,6 +34,6 @@ pub(super) fn run_plan<W: Send>(
         };
         Row { nemesis: run.nemesis, nodes: run.nodes.to_string(), seconds: Some(started.elapsed().as_secs()), ..row }
     })?;
-    ensure!(environment::program_digests() == digests, "the programs in target/release changed during the runs");
+    ensure!(programs::facts(tested) == digests, "the programs in {} changed during the runs", programs::folder(tested));
     Ok(())
 }

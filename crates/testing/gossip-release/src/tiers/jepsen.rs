@@ -9,25 +9,30 @@ use super::cluster;
 use super::record::Record;
 use crate::jepsen::{PROGRAM, ROOT, Runner};
 use crate::plan::{self, Run};
-use crate::process;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::{Programs, Settings, Tier};
+use crate::{process, programs};
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let settings = record.settings;
     let mut clusters = Runner::for_each_cluster()?;
     let out = settings.out.join("jepsen");
     process::create_folder(&out)?;
-    cluster::run_plan(Tier::Jepsen, record, &mut clusters, |runner, run| {
-        execute(runner, &out, &settings.master_seed, run)
-    })
+    cluster::run_plan(Tier::Jepsen, record, &mut clusters, |runner, run| execute(runner, &out, settings, run))
 }
 
-fn execute(runner: &mut Runner, out: &Path, master_seed: &str, run: &Run) -> Row {
+fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run) -> Row {
     let key = run.key();
-    let seed = plan::seed_for(master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
+    let seed = plan::seed_for(&settings.master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
     let mut options = run.options(ROOT);
-    options.extend(["--test-seed".into(), seed.to_string(), "--planner".into(), Planner::NEWEST.to_string()]);
+    options.extend(["--test-seed".into(), seed.to_string()]);
+    if !run.is_acceptance() {
+        options.extend(["--planner".into(), Planner::NEWEST.to_string()]);
+    }
+    if settings.programs != Programs::Built {
+        // Jepsen takes gossipctl and the scanner from the same folder.
+        options.extend(["--bin".into(), format!("{ROOT}{}/gossip-worker", programs::folder(&settings.programs))]);
+    }
     let outcome = runner.run(out, &key.join("-"), run.seconds, &options);
     let note = rows::note(&outcome.earlier, outcome.notes);
     let row = Row {

@@ -8,9 +8,9 @@ use serde::Deserialize;
 use super::cluster;
 use super::record::Record;
 use crate::plan::Run;
-use crate::process;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Settings, Tier};
+use crate::{process, programs};
 
 /// The result file of `gossip-verify test-all` for one pair. That command derives the run's seed from the master seed.
 #[derive(Debug, Deserialize)]
@@ -60,7 +60,7 @@ fn try_repeatedly(settings: &Settings, run: &Run) -> Row {
 fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     let Settings { master_seed, out, .. } = settings;
     let file = process::new_path(out, &format!("{name}.json"))?;
-    let mut command = process::command("target/release/gossip-verify");
+    let mut command = process::command(&format!("{}/gossip-verify", programs::folder(&settings.programs)));
     command.args(["test-all", "--test-seed", master_seed, "--planner", &Planner::NEWEST.to_string()]);
     command.args(run.options("")).arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
     let exit = process::run_quietly(command, &out.join(format!("{name}.log")))?;

@@ -159,7 +159,10 @@ impl<'a> Record<'a> {
         process::new_path(&self.settings.out, name)
     }
 
-    pub(crate) fn add(&mut self, row: Row) -> Result<()> {
+    pub(crate) fn add(&mut self, mut row: Row) -> Result<()> {
+        if row.command.is_empty() {
+            row.command = self.settings.command_of(row.tier);
+        }
         if row.verdict == Verdict::Skipped {
             stdout::line(format_args!("skipped: {} ({})", [row.tier.name(), &row.what].join(" ").trim_end(), row.note));
         }

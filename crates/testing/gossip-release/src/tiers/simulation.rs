@@ -1,5 +1,7 @@
 //! Runs the simulator sweeps.
 
+use std::time::Instant;
+
 use anyhow::Result;
 use gossip_harness::result::Status;
 use serde::Deserialize;
@@ -41,7 +43,30 @@ struct Job {
 /// others.
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let steps = plan::LEVELS.map(|level| (format!("simulation-{level}"), level));
-    record.steps(steps.into(), run_level)
+    record.steps(steps.into(), run_level)?;
+    record.step(plan::CLIENT_SIMULATION, sweep_client)
+}
+
+/// The sweep of `make sim-client`, which uses every processor by itself. make would replace its exit code.
+fn sweep_client(record: &mut Record<'_>) -> Result<()> {
+    const LOG: &str = "sim-client.log";
+    let seed = plan::seed_for(&record.settings.master_seed, ["simulation", plan::CLIENT_SIMULATION]).to_string();
+    let options = ["--seed", &seed, "--seconds", &sweep_seconds(record.settings).to_string()];
+    let started = Instant::now();
+    let mut command = process::command("tools/sim-client");
+    command.args(options);
+    let exit = process::run_logged(command, &record.new_path(LOG)?)?;
+    let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
+    record.add(Row {
+        command: format!("make sim-client ARGS='{}'", options.join(" ")),
+        seed,
+        seconds: Some(started.elapsed().as_secs()),
+        ..Row::new(Tier::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)
+    })
+}
+
+fn sweep_seconds(settings: &Settings) -> u64 {
+    (settings.simulation_seconds / plan::LEVELS.len() as u64).max(1)
 }
 
 fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
@@ -64,7 +89,7 @@ fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
 fn sweep(settings: &Settings, level: &str, number: u64) -> Result<Job> {
     let name = if number == 1 { level.to_owned() } else { format!("{level}-{number}") };
     let seed = plan::seed_for(&settings.master_seed, ["simulation", &name]);
-    let seconds = (settings.simulation_seconds / plan::LEVELS.len() as u64).max(1);
+    let seconds = sweep_seconds(settings);
     let log = format!("simulation-{name}.log");
     let file = process::new_path(&settings.out, &format!("simulation-{name}.json"))?;
     let mut command = process::command("target/release/gossip-sim");

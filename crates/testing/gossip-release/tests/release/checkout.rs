@@ -7,6 +7,21 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+/// Stands for `tools/dist`. The programs only print their commit, and `gossip-verify` runs that of the checkout.
+const DIST: &str = concat!(
+    "name=gossip-rs-",
+    env!("CARGO_PKG_VERSION"),
+    r#"-$2-linux
+echo >>dist-calls
+mkdir -p $name/bin target/packages
+for program in gossip-worker gossipctl gossip-scan; do
+    printf '#!/bin/sh\necho "(%s)"' $(git rev-parse --short=12 HEAD) >$name/bin/$program
+done
+printf '#!/bin/sh\ntouch ran-packaged; exec target/release/gossip-verify "$@"' >$name/bin/gossip-verify
+chmod +x $name/bin/*
+tar -czf target/packages/$name.tar.gz $name"#
+);
+
 pub(crate) struct Checkout {
     root: TempDir,
 }
@@ -33,6 +48,8 @@ impl Checkout {
         // A wrapper, because the tiers compute this file's digest.
         checkout.script("target/release/gossipctl", &format!("exec '{}' \"$@\"", program("gossipctl").display()));
         checkout.script("tools/build-released", "true");
+        checkout.script("target/client-sim/release/gossip-client-sim", "true");
+        checkout.script("tools/dist", DIST);
         checkout.script("docker/doctor", "true");
         checkout.write("tracked", "");
         checkout.expect(0, "git init -q && git add tracked");

@@ -31,7 +31,7 @@ fn a_violation_is_not_hidden_by_other_runs() {
     assert_line(&checkout.expect(1, THREE_RUNS), "nightly: master seed 7, results in out");
     checkout.assert_row(
         "jepsen|crash-recovery|none|3|1361063881|INVALID|#|S1 12, failed:L 1, failed:S2 1|violated: L S2|jepsen/gossip-rs/bin/run test \
-         --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 --test-seed 1361063881 --planner 4",
+         --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 *--test-seed 1361063881 --planner 4",
     );
     checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|repeated after * (no fault / took effect); no fault / took effect|*");
     checkout.assert_row("jepsen|crash-recovery|flaky-links|3|*|valid|*");
@@ -88,6 +88,19 @@ fn no_repeat_clears_something_unexplained() {
     prepare(&checkout, CONTROL, &[unexplained("n1 hung", 2), pass()]);
     checkout.expect(2, "tools/jepsen-mutants fence-unchecked");
     assert_eq!(calls(&checkout, "test"), 1);
+
+    prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[unexplained("n2 hung", 2), violation(&["S2"])]);
+    checkout.expect(2, "tools/jepsen-mutants fence-unchecked");
+    assert_line(&checkout.read(TABLE), "| fence-unchecked | * | **unproven**: n2 hung | *");
+}
+
+#[test]
+fn two_searches_cannot_share_a_folder() {
+    let checkout = checkout();
+    let start_second = format!("tools/jepsen-mutants stale-read >second.log 2>&1; {}", violation(&["S2"]));
+    prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[start_second]);
+    checkout.expect(0, "tools/jepsen-mutants fence-unchecked");
+    assert_line(&checkout.read("second.log"), "*another run is still writing to target/jepsen-mutants-some");
 }
 
 #[test]
@@ -151,6 +164,7 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     let checkout = checkout();
     checkout.expect(0, "tools/nightly jepsen");
     checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 120 *");
+    checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 1800 *");
     checkout.assert_row("jepsen|*|partition-ring|5|* --nodes 5 *");
     checkout.assert_row("jepsen|full-lifecycle|combined|3|* --tls *");
     checkout.assert_row("jepsen|full-lifecycle|upgrade|3|* --old-bin ../../target/released/gossip-worker *");

@@ -72,6 +72,7 @@ fn the_local_tier_has_the_verdict_of_each_run() {
 fn the_local_tier_includes_tls_an_upgrade_and_long_faults() {
     let checkout = checkout(CRASHES);
     checkout.expect(1, "tools/signoff 1 local --workload full-lifecycle,asymmetric-partition");
+    assert!(checkout.path("ran-packaged").exists());
     let rows = checkout.rows_in("target/signoff/1").join("\n");
     assert_line(&rows, "local|full-lifecycle|combined|3|* --tls*");
     assert_line(&rows, "local|full-lifecycle|upgrade|3|*|INVALID|* --old-bin target/released/gossip-worker*");
@@ -100,6 +101,21 @@ fn a_local_run_is_repeated_only_after_too_little_evidence() {
         "local|crash-recovery|none|3|*|INVALID|#|*|repeated after an unknown verdict (*harness: *); node; *",
     );
     assert_eq!((checkout.rows_in("out").len(), checkout.read("attempts").len()), (1, 2));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slice_in_which_one_real_node_crashes_once_is_not_valid() {
+    let checkout = checkout(&format!(
+        r#"root=${{0%/target/*}}
+        if mkdir $root/crashed 2>/dev/null; then
+            (until grep -qrs :acquire $root/out/local; do sleep 0.1; kill -0 $$ || exit; done; kill -KILL $$) &
+        fi
+        exec '{}' "$@""#,
+        program("gossip-worker").display()
+    ));
+    checkout.expect(1, &format!("NIGHTLY_TIME_LIMIT=5 tools/nightly {PAIR} local"));
+    checkout.assert_row("local|crash-recovery|none|3|*|INVALID|*ended by itself*");
 }
 
 #[test]

@@ -61,3 +61,26 @@ fn fail_fast_starts_nothing_after_a_failure_and_the_sign_off_can_resume() {
     checkout.expect(1, signoff);
     assert_eq!(started(), [1, 1, 2]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_sign_off_begins_with_the_acceptance_runs_and_a_third_of_the_others_have_shipped_settings() {
+    let checkout = checkout();
+    checkout.expect(2, "tools/signoff 1 jepsen");
+    let runs = checkout.read("calls");
+    let runs: Vec<&str> = runs.lines().collect();
+    let (first, others) = runs.split_at(3);
+    for options in [
+        "shard-acquisition --nemesis partition-random-halves --nodes 3 --time-limit 60 --concurrency 10",
+        "lease-exclusivity --nemesis pause-random-node --nodes 3 --time-limit 120 --concurrency 5",
+        "full-lifecycle --nemesis combined --nodes 5 --time-limit 300 --concurrency 20",
+    ] {
+        assert_line(&first.join("\n"), &format!("test --workload {options} --node-flags= *"));
+    }
+    assert_eq!(calls(&checkout, "--bin ../../target/packaged/gossip-worker"), runs.len());
+    assert_eq!(calls(&checkout, "--nemesis kill-random-node"), 9);
+    let shipped = others.iter().filter(|run| run.contains("--node-flags=")).count();
+    assert!((others.len()..=2 * others.len()).contains(&(3 * shipped)), "{shipped} of {}", others.len());
+    let line = format!("| runs with shipped settings | 0 of 0 in local, {} of {} in jepsen |", shipped + 3, runs.len());
+    assert_line(&checkout.read("signoff-1.md"), &line);
+}

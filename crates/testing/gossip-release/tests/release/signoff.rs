@@ -41,16 +41,16 @@ fn passed() -> Checkout {
     checkout.expect(0, "mv target/signoff/0/nightly all && rm all/steps.tsv");
     let mut rows = checkout.read("all/rows.tsv");
     for event in Event::ALL {
-        rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
+        rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {0} 1\t-\t{0}\n", event.name());
     }
     for entry in coverage::missing(&Default::default()) {
-        rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {entry} 2\t-\t-\n").repeat(2);
+        rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {entry} 2\t-\t{entry}\n").repeat(2);
     }
     let mut add = |tier, what, verdict| rows += &format!("{tier}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
     for (tier, names) in [
         ("test", &["make test"][..]),
         ("compatibility", &["contract", "api"]),
-        ("simulation", &["level 1", "level 2", "level 3"]),
+        ("simulation", &["level 1", "level 2", "level 3", "sim-client"]),
         ("maelstrom", &["echo"]),
     ] {
         names.iter().for_each(|name| add(tier, *name, "valid"));
@@ -111,7 +111,11 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/^local/s/fault:kill 3, //", 2, "- tier local: guarantees that no run checked under faults: *"),
         (r"/^jepsen/s/ --long-faults//", 2, "- tier jepsen: 1 tests of *: asymmetric-partition partition-asymmetric"),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
-        (r"/^jepsen\tlock\tclock-skew\t/d", 2, "- tier jepsen: 1 pairs of * without a run: lock clock-skew"),
+        (
+            r"/^jepsen\tprocess-pause\tclock-skew\t/d",
+            2,
+            "- tier jepsen: 1 pairs of * without a run: process-pause clock-skew",
+        ),
         (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 1 nemeses without a run: slow-disk"),
         (r"/^local\t.*\tpartition-ring\t5/d", 2, "- tier local: 1 nemeses without a run: partition-ring"),
         (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- tier local: 1 pairs of *: full-lifecycle combined"),
@@ -120,12 +124,17 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (
             r"s/limit 300/limit 299/",
             2,
-            "- tier jepsen: 1 pairs under long load *: full-lifecycle combined on 5 nodes for 300 s",
+            "- tier jepsen: 1 acceptance tests *: full-lifecycle combined on 5 nodes for 300 s",
         ),
         (r"/^mutants\tscan-walks-by-names/d", 2, "- tier mutants: 1 planted bugs without a run: scan-walks-by-names"),
         (r"/^jepsen-mutants\tfences/d", 2, "- tier jepsen-mutants: 1 planted bugs without a run: fences:*"),
         (r"/^test/{p;s/make test/lint/;s/valid/skipped/}", 2, "- tier test: skipped lint, *"),
         (r"/^maelstrom/s/valid/skipped/", 2, "- tier maelstrom: skipped *"),
+        (r"s/ --node-flags=//", 2, "- tier jepsen: 3 acceptance tests without a run: *"),
+        (r"s/concurrency 20/concurrency 2/", 2, "- tier jepsen: 1 acceptance tests without a run: *"),
+        (r"s,^programs.*,programs\ttarget/release,", 2, "- the tiers local and jepsen did not test one archive *"),
+        (r"/^programs/{p;s/$/0/}", 2, "- the tiers local and jepsen did not test one archive *"),
+        (r"/sim-client/d", 2, "- tier simulation: 1 sweeps without a run: sim-client"),
         (r"/^ended/d", 2, "- edited: nightly did not finish there"),
         (r"/^test/s/valid/valld/", 2, "- unknown: test, make test"),
         (r"/^test/s/valid/INVALID/", 1, "- INVALID: test, make test"),
@@ -153,7 +162,7 @@ fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
     assert_line(&document, "- tier jepsen: skipped, Docker is not available");
     assert_line(&document, "- tier jepsen-mutants: skipped, *");
     assert_line(&document, "- tier maelstrom: skipped, *");
-    assert_line(&document, "| sizes | * each long Jepsen run 300 s |");
+    assert_line(&document, "| sizes | * acceptance runs up to 300 s |");
 }
 
 #[test]
@@ -161,7 +170,7 @@ fn a_sign_off_without_the_long_runs_is_unknown() {
     let checkout = jepsen_stub::checkout();
     checkout.expect(2, "NIGHTLY_LONG_LIMIT= tools/signoff 1 jepsen");
     let document = checkout.read("signoff-1.md");
-    assert_line(&document, "- tier jepsen: 2 pairs under long load without a run: *");
+    assert_line(&document, "- tier jepsen: 3 acceptance tests without a run: *");
     assert_line(&document, "| planted bugs caught, Jepsen tier | not run |");
 }
 
@@ -175,6 +184,44 @@ fn results_that_are_given_twice_count_once() {
     let document = checkout.read(&format!("signoff-{version}.md"));
     assert_line(&document, "| jepsen | 1 valid | *");
     assert_line(&document, &format!("| version of the programs | {version} |"));
+}
+
+#[test]
+fn a_run_in_two_folders_counts_once_unless_its_outcomes_differ() {
+    let checkout = jepsen_stub::checkout();
+    prepare(&checkout, "lock.none.", &[pass(), violation(&["S1"])]);
+    checkout.expect(0, "NIGHTLY_OUT=a tools/nightly jepsen --workload lock --nemesis none,combined");
+    checkout.expect(1, "NIGHTLY_OUT=b tools/nightly jepsen --workload lock --nemesis none,combined");
+    checkout.expect(1, "tools/signoff 1 --from a b");
+    assert_line(&checkout.read("signoff-1.md"), "| jepsen | 2 valid, 1 INVALID | *");
+}
+
+#[test]
+fn a_planted_bug_counts_only_for_the_guarantee_that_it_targets() {
+    let checkout = jepsen_stub::checkout();
+    checkout.expect(0, "tools/nightly jepsen --workload lock --nemesis none");
+    let row = "mutants\tjournal-no-sync\t-\t-\t-\tcaught\t1\tfailed:S8 1, failed:A1 1\t-\t-\n";
+    checkout.write("out/rows.tsv", &(checkout.read("out/rows.tsv") + row));
+    checkout.expect(2, "tools/signoff 1 --from out");
+    assert_line(&checkout.read("signoff-1.md"), "| Durability (S8) | * | journal-no-sync |");
+    assert_line(&checkout.read("signoff-1.md"), "| Availability (A1) | * | none |");
+}
+
+#[test]
+fn only_an_archive_of_this_commit_is_tested() {
+    let checkout = jepsen_stub::checkout();
+    let slice = "jepsen --workload lock --nemesis none";
+    let nightly = format!("tools/nightly-dist target/packages/*.tar.gz {slice}");
+    let builds_after_signoff = |version: u32| {
+        checkout.expect(2, &format!("tools/signoff {version} {slice}"));
+        checkout.read("dist-calls").lines().count()
+    };
+    assert_eq!([1, 2].map(builds_after_signoff), [1, 1]);
+    checkout.expect(0, &nightly);
+    checkout.commit();
+    assert_line(&checkout.expect(255, &nightly), "* was not built from this commit");
+    assert_eq!(builds_after_signoff(3), 2);
+    assert_line(&checkout.expect(255, "tools/nightly-dist Makefile jepsen"), "* is not an archive from `make dist`");
 }
 
 #[test]
@@ -272,6 +319,6 @@ fn a_guarantee_passes_only_with_events_under_faults_and_no_undecided_run() {
     }
     let document = checkout.read("signoff-1.md");
     assert_line(&document, "| jepsen | kill 6 | packet loss (runs: 2) |");
-    let digest = checkout.expect(0, "sha256sum target/release/gossipctl");
+    let digest = checkout.expect(0, "sha256sum target/packaged/gossipctl");
     assert_line(&document, &format!("| SHA-256 of gossipctl | {digest:.64} |"));
 }

@@ -29,7 +29,7 @@ fn a_sweep_that_is_too_short_is_unknown() {
         "simulation|level 2|drawn|drawn|1188045027|unknown|#|1 seeds, * applies|never reached: *|\
          gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1 --any-coverage",
     );
-    assert_eq!(checkout.rows_in("out").len(), 3);
+    assert_eq!(checkout.rows_in("out").len(), 4);
 }
 
 #[test]
@@ -54,7 +54,9 @@ fn a_sweep_that_ran_nothing_is_unknown() {
     let checkout = Checkout::new();
     checkout.script("target/release/gossip-sim", "echo '{\"levels\": []}' >$SIM_RESULT_FILE");
     checkout.expect(2, "tools/nightly simulation");
-    checkout.assert_row("simulation|*|unknown|#|-|exit 0, and nothing was run; *");
+    checkout.assert_row(
+        "simulation|*|unknown|#|-|exit 0, and nothing was run; *|NIGHTLY_SEED=7 make nightly ARGS=simulation",
+    );
 }
 
 #[test]
@@ -65,7 +67,7 @@ fn a_resumed_sign_off_repeats_only_the_unfinished_levels() {
     checkout.expect(137, "tools/signoff 1 simulation; exit $?");
     checkout.expect(2, "tools/signoff 1 simulation");
     assert_eq!(checkout.read("levels"), "1\n2\n2\n3\n");
-    assert_eq!(checkout.rows_in("target/signoff/1").len(), 3);
+    assert_eq!(checkout.rows_in("target/signoff/1").len(), 4);
 }
 
 #[test]
@@ -77,6 +79,18 @@ fn concurrent_sweeps_have_their_own_seeds_and_share_their_coverage() {
         let script = format!(r#"printf '{{"levels": [{level}]}}' $3 $5 {unreached} >$SIM_RESULT_FILE"#);
         checkout.script("target/release/gossip-sim", &script);
         checkout.expect(code, "NIGHTLY_SIM_JOBS=2 tools/nightly simulation");
-        assert_eq!(checkout.rows_in("out").len(), 6);
+        assert_eq!(checkout.rows_in("out").len(), 7);
+    }
+}
+
+#[test]
+fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
+    let checkout = Checkout::new();
+    checkout.script("target/release/gossip-sim", "true");
+    for (code, verdict) in [(1, "INVALID"), (2, "unknown")] {
+        checkout.script("target/client-sim/release/gossip-client-sim", &format!("exit {code}"));
+        checkout.expect(code, "tools/nightly simulation");
+        checkout
+            .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 1200'"));
     }
 }

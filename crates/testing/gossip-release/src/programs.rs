@@ -1,0 +1,75 @@
+//! The programs that the tiers `local` and `jepsen` test.
+
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use sha2::{Digest, Sha256};
+
+use crate::environment::{self, Checkout};
+use crate::process;
+use crate::settings::Programs;
+
+/// The folder of the programs of `make build`.
+pub(crate) const BUILT: &str = "target/release";
+/// The folder of an archive's programs. It is in the checkout, because the control container sees nothing else.
+const UNPACKED: &str = "target/packaged";
+
+const NAMES: [&str; 3] = ["gossip-worker", "gossipctl", "gossip-scan"];
+
+/// Unpacks the archive, if there is one. That of `make dist` is built, unless it exists for this commit.
+pub(crate) fn prepare(programs: &Programs) -> Result<()> {
+    let Some(archive) = archive(programs) else { return Ok(()) };
+    let unpacked = unpack(&archive);
+    if unpacked.is_ok() || *programs != Programs::Dist {
+        return unpacked;
+    }
+    let built = process::command("tools/dist").args(["--no-image", ARCH]).status().context("starting tools/dist")?;
+    ensure!(built.success(), "tools/dist failed");
+    unpack(&archive)
+}
+
+pub(crate) fn folder(programs: &Programs) -> &'static str {
+    if *programs == Programs::Built { BUILT } else { UNPACKED }
+}
+
+/// The entries for `environment.tsv`: the origin of the programs, and the digest of each.
+pub(crate) fn facts(programs: &Programs) -> Vec<(String, String)> {
+    let origin = archive(programs).map_or(BUILT.into(), |archive| {
+        format!("{}, SHA-256 {}", archive.file_name().unwrap_or_default().display(), digest(&archive))
+    });
+    let digests = NAMES.map(|name| (format!("SHA-256 of {name}"), digest(&Path::new(folder(programs)).join(name))));
+    [(environment::PROGRAMS.into(), origin)].into_iter().chain(digests).collect()
+}
+
+fn archive(programs: &Programs) -> Option<PathBuf> {
+    let version = env!("CARGO_PKG_VERSION");
+    match programs {
+        Programs::Built => None,
+        Programs::Dist => Some(format!("target/packages/gossip-rs-{version}-{ARCH}-linux.tar.gz").into()),
+        Programs::Archive(path) => Some(path.clone()),
+    }
+}
+
+fn unpack(archive: &Path) -> Result<()> {
+    let shown = archive.display();
+    process::remove(UNPACKED.as_ref())?;
+    process::create_folder(UNPACKED.as_ref())?;
+    let mut tar = process::command("tar");
+    tar.args(["--extract", "--force-local", "--file"]).arg(archive);
+    tar.args(["--directory", UNPACKED, "--strip-components=2", "--wildcards", "*/bin/*"]);
+    process::output(&mut tar).with_context(|| format!("{shown} is not an archive from `make dist`"))?;
+
+    let commit = format!("({:.12})", Checkout::read()?.commit);
+    for name in NAMES {
+        let version = process::output(process::command(&format!("{UNPACKED}/{name}")).arg("--version"));
+        let version = version.with_context(|| format!("{shown} has no {name} that runs on this machine"))?;
+        ensure!(version.contains(&commit), "{name} in {shown} was not built from this commit");
+    }
+    Ok(())
+}
+
+fn digest(file: &Path) -> String {
+    fs::read(file).map_or_else(|_| "not found".into(), |bytes| format!("{:x}", Sha256::digest(bytes)))
+}
