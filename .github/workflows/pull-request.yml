@@ -19,12 +19,11 @@ jobs:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make check
-      # Only `make dist` enables this feature, so `make test-all` does not cover it.
-      - run: cargo test --locked --package gossip-flags --features manual
+      - run: tools/ci manual-feature
 
   lint:
     runs-on: ubuntu-24.04
-    timeout-minutes: 10
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
         with:
@@ -47,34 +46,23 @@ jobs:
         with:
           distribution: temurin
           java-version: "21"
-      - run: tools/ci-install lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
+      - run: tools/ci-install test-all
       - run: make test-all ARGS='--strict --install'
 
-  # `make test` builds the whole workspace at once. One crate alone has fewer features, and no programs of other crates.
   test-each-crate:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: |
-          for manifest in crates/gossip-*/Cargo.toml crates/testing/*/Cargo.toml; do
-            # The fuzz targets have no tests, and only tools/fuzz can build them.
-            [[ $manifest == */gossip-fuzz/* ]] || cargo test --locked --manifest-path "$manifest"
-          done
+      - run: tools/ci each-crate
 
   minimum-rust:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
-      - name: Select the oldest supported Rust version
-        run: |
-          version=$(cargo metadata --no-deps --format-version 1 | jq -er '.packages[] | select(.name == "gossip-worker") | .rust_version')
-          rustup toolchain install "$version" --profile minimal
-          echo "RUSTUP_TOOLCHAIN=$version" >> "$GITHUB_ENV"
-      - uses: Swatinem/rust-cache@v2
-      - run: cargo build --locked --workspace --bins
+      - run: tools/ci minimum-rust
 
   jepsen-planted-bug:
     runs-on: ubuntu-24.04
@@ -82,20 +70,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: make build
-      - run: tools/build-mutants
-      - name: Jepsen must find the bug and exit with 1
-        run: |
-          mkdir -p jepsen/gossip-rs/store
-          code=0
-          JEPSEN_WITHIN=900 jepsen/gossip-rs/bin/run test --workload lease-exclusivity --nemesis pause-random-node --nodes 3 \
-            --time-limit 15 --bin ../../target/mutants/release/gossip-worker --mutant acquire-ignores-live-lease \
-            --result-file store/planted-bug.json || code=$?
-          if [[ $code != 1 ]]; then
-            echo "::error::Jepsen exited with $code instead of 1"
-            exit 1
-          fi
-          jq -e '.verdict == "FAIL" and any(.violated[]; . == "S1" or . == "L")' jepsen/gossip-rs/store/planted-bug.json
+      - run: tools/ci jepsen-planted-bug
       - uses: actions/upload-artifact@v7
         if: failure()
         with:
@@ -144,10 +119,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - run: make build
-      - run: >-
-          target/release/gossip-verify test --workload ${{ matrix.workload }} --nemesis ${{ matrix.nemesis }}
-          --test-seed ${{ github.run_number }}
+      - run: make verify ARGS='--workload ${{ matrix.workload }} --nemesis ${{ matrix.nemesis }} --test-seed ${{ github.run_number }}'
       - uses: actions/upload-artifact@v7
         if: always()
         with:

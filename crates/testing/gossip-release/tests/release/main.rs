@@ -5,6 +5,7 @@
 
 mod cargo_mutants;
 mod checkout;
+mod ci;
 mod comparison;
 mod cost;
 mod fuzz;
