@@ -17,13 +17,8 @@ async fn wait_for_waiters(cluster: &Cluster, count: u64) {
     .await;
 }
 
-/// After a leader change, a waiter's position is only as exact as the time that its request takes. Advancing the
-/// clients' clock separates the waiters by far more than that.
-async fn skip_ahead() {
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(4)).await;
-    tokio::time::resume();
-}
+/// After a leader change, a waiter's position is only as exact as the time that its request takes.
+const TIME_BETWEEN_WAITERS: Duration = Duration::from_secs(2);
 
 #[tokio::test]
 async fn waiters_get_the_lock_in_order_with_rising_fences_even_after_a_leader_change() {
@@ -40,7 +35,7 @@ async fn waiters_get_the_lock_in_order_with_rising_fences_even_after_a_leader_ch
             guard.release().await.unwrap();
         });
         wait_for_waiters(&cluster, number + 1).await;
-        skip_ahead().await;
+        sleep(TIME_BETWEEN_WAITERS).await;
     }
     cluster.client.transfer_leader(None).await.unwrap();
     wait_for_waiters(&cluster, 6).await;
