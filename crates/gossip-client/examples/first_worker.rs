@@ -4,7 +4,7 @@ use gossip_client::{Client, Failure, Options};
 async fn main() -> Result<(), Failure> {
     let node = std::env::var("GOSSIP_ENDPOINTS").unwrap_or("127.0.0.1:7001".into());
     let client = Client::connect(vec![node], Options::default()).await?;
-    let worked = client.work("demo", "my-machine/1", |shard| async move {
+    let worked = client.work("zoo", "my-machine/1", |shard| async move {
         for key in ["ant", "bee", "cat", "owl", "rat"].iter().filter(|key| shard.needs(key)) {
             println!("{} has {key}", shard.name());
             shard.checkpoint(key).await?;

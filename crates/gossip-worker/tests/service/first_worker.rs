@@ -9,8 +9,8 @@ async fn the_example_processes_every_shard_and_completes_the_run() {
     let cluster = Cluster::start(1, &[]).await;
     let client = &cluster.client;
     let shards = vec![ShardSpec::new("a", "", "m"), ShardSpec::new("b", "m", "")];
-    client.create_run(client.op_id(), "demo", vec![]).await.unwrap();
-    client.register_shards(client.op_id(), "demo", shards, true).await.unwrap();
+    client.create_run(client.op_id(), "zoo", vec![]).await.unwrap();
+    client.register_shards(client.op_id(), "zoo", shards, true).await.unwrap();
 
     let ended = gossip_programs::isolated(gossip_programs::example("first_worker"))
         .env("GOSSIP_ENDPOINTS", &cluster.nodes[0].address)
@@ -20,7 +20,7 @@ async fn the_example_processes_every_shard_and_completes_the_run() {
     for line in ["a has ant", "a has cat", "b has owl", "b has rat", "2 shards done"] {
         assert!(out.contains(line), "{line}: {out}{}", String::from_utf8_lossy(&ended.stderr));
     }
-    let run = client.get_run("demo", gossip_client::Consistency::Linearizable).await.unwrap().value;
+    let run = client.get_run("zoo", gossip_client::Consistency::Linearizable).await.unwrap().value;
     assert_eq!((run.status, run.counts.done), (RunStatus::Done, 2));
 }
 
