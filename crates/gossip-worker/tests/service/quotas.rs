@@ -24,7 +24,9 @@ async fn create(client: &Client, run: &str) -> Result<(), Error> {
 async fn a_full_tenant_is_refused_but_its_holders_and_other_tenants_are_served() {
     // The majority decides.
     let memory = |name: &str| vec!["--memory-mib".into(), if name != "n2" { "128" } else { "4096" }.into()];
-    let mut cluster = Cluster::start_as(3, &["--snapshot-entries", "100"], None, memory).await;
+    // An election during a large request would make its refusal indefinite.
+    let flags = ["--snapshot-entries", "100", "--election-timeout-ms", "2000"];
+    let mut cluster = Cluster::start_as(3, &flags, None, memory).await;
     let client = cluster.client_with_long_attempts();
     until("the default quota", async || quotas(&client).await.cluster_quota == Some(8 << 20)).await;
     create(&client, RUN).await.unwrap();
