@@ -35,7 +35,7 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
         let effect = Value::map([("index", number(*index)), ("clock", number(entry.stamp.0))]).with("shard", shard);
         builder.unheard.entry(entry.command.op_id.0).or_default().push(effect);
     }
-    record.calls.iter().filter(|call| !lacked_space(call)).for_each(|call| builder.add_call(call));
+    record.calls.iter().for_each(|call| builder.add_call(call));
     let recorded: BTreeSet<u128> = record.calls.iter().map(|call| call.op_id).collect();
     for (op_id, attempts) in log.attempts.iter().filter(|(op_id, _)| !recorded.contains(op_id)) {
         if attempts.command.tenant.as_str() != RECORDED_TENANT {
@@ -53,10 +53,9 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
     builder.lines
 }
 
-/// A history cannot show the nodes' free space, so `limits::check_disks` checks these refusals.
-fn lacked_space(call: &Call) -> bool {
-    let error = call.end.as_ref().and_then(|end| end.outcome.as_ref().err());
-    error.is_some_and(|error| error.definite && error.metadata.get("field").is_some_and(|field| field == "quota.disk"))
+/// A history cannot show the nodes' free space, so it omits these refusals. `limits::check_disks` checks them.
+fn lacked_space(end: &CallEnd) -> bool {
+    end.outcome.as_ref().is_err_and(|error| error.metadata.get("field").is_some_and(|field| field == "quota.disk"))
 }
 
 /// Whether a guard chooses the op id of this request.
@@ -82,7 +81,8 @@ impl Builder {
 
     fn add_call(&mut self, call: &Call) {
         self.invoke(call.from, call.op_id, &call.request, call.wait);
-        let Some(CallEnd { at, outcome, place, believed_until }) = &call.end else { return };
+        let end = call.end.as_ref().filter(|end| !lacked_space(end));
+        let Some(CallEnd { at, outcome, place, believed_until }) = end else { return };
         let f = call.request.mutation.name();
         let sent = call.request.to_value();
         let mut line = match outcome {
