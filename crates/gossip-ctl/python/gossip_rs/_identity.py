@@ -17,7 +17,7 @@ _DECLARED = "version"
 
 
 class Label(NamedTuple):
-    """What a job stores as its command. Version 0.4 stored only the first two fields."""
+    """Identifies a function. Version 0.4 compares whole commands, so the last two fields are stored as a note."""
 
     name: str
     checksum: str
@@ -29,6 +29,9 @@ class Label(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.name}-{self.checksum}/{self.scheme}/{self.code}"
+
+    def flags(self) -> list[str]:
+        return [f"--label={self.name}-{self.checksum}", f"--label-note={self.scheme}/{self.code}"]
 
     def matches(self, command: str) -> bool:
         return command.partition("/")[0] == f"{self.name}-{self.checksum}"

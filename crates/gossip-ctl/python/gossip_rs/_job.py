@@ -232,10 +232,7 @@ class Worker(Generic[Function]):
             self.function, self._setup, job._defined("kind"), self._is_batch, stores_results, self._reseed
         )
         label = _identity.label(self.function, self._setup, self._version)
-        # `gossipctl` compares whole labels, and would warn about another form of the same one.
-        last = self._last_command()
-        command = last if label.matches(last) else str(label)
-        arguments = ["work", job.name, "--persistent", f"--label={command}", *self._flags]
+        arguments = ["work", job.name, "--persistent", *label.flags(), *self._flags]
         if stores_results:
             arguments.append("--shared-results")
         pool = Pool(handler, self._processes, self._start)
@@ -247,7 +244,7 @@ class Worker(Generic[Function]):
 
     def _last_command(self) -> str:
         progress = json.loads(self.job._call(["run", "progress", "--", self.job.name]))
-        return progress.get("command") or ""
+        return "/".join(progress[key] for key in ("command", "label_note") if progress.get(key))
 
     def _check_finished_by(self, label: _identity.Label) -> None:
         last = self._last_command()

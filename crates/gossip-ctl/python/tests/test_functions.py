@@ -3,6 +3,7 @@
 import csv
 import ctypes
 import gzip
+import json
 import os
 import runpy
 import signal
@@ -213,19 +214,24 @@ def test_the_label_of_another_release_or_python_is_understood(capfd: pytest.Capt
     def identity(item: int) -> int:
         return item
 
-    def run_after(label: str) -> str:
+    def run_after(label: str, *flags: str) -> str:
         job = gossip_rs.Job.create("job", items=range(1))
         job.reset()
-        subprocess.run(["gossipctl", "work", "job", f"--label={label}", "--", "true"], check=True)
+        subprocess.run(["gossipctl", "work", "job", f"--label={label}", *flags, "--", "true"], check=True)
         capfd.readouterr()
         job.worker()(identity).run()
         return capfd.readouterr().err
 
     # Version 0.4.0 has stored this label.
     assert "warning" not in run_after("identity-b43bc4a3")
-    assert "version of Python differs" in run_after("identity-00000000/python3.0/00000000")
+    assert "version of Python differs" in run_after("identity-00000000", "--label-note=python3.0/00000000")
     with pytest.raises(gossip_rs.Error, match="different function"):
         run_after("identity-00000000")
+
+    # Version 0.4.0 raises unless the stored command equals its own label.
+    gossip_rs.Job.create("new", items=range(1)).worker()(identity).run()
+    progress = subprocess.check_output(["gossipctl", "--json", "run", "progress", "new"])
+    assert json.loads(progress)["command"] == "identity-b43bc4a3"
 
 
 def test_an_edited_helper_changes_the_function_and_a_comment_does_not() -> None:

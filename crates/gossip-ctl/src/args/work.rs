@@ -42,6 +42,9 @@ pub struct Work {
     /// Jobs only: store and compare this text instead of the command
     #[arg(long, value_name = "TEXT")]
     pub label: Option<OsString>,
+    /// For the Python package: store this text beside the label, without comparing it
+    #[arg(long, requires = "label", hide = true)]
+    pub label_note: Option<String>,
     /// Jobs only: print each line of output at once, also from a try that fails later
     #[arg(long)]
     pub live: bool,

@@ -14,6 +14,8 @@ const MAX_COMMAND_BYTES: usize = 200;
 /// A flag, variable or header whose name contains one of these probably has a secret value.
 const SECRET_NAMES: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "auth", "credential"];
 
+const MAX_NOTE_BYTES: usize = 64;
+
 const HIDDEN: &str = "***";
 
 /// The end of the year 9999, beyond which a time cannot be formatted.
@@ -32,6 +34,9 @@ pub struct Usage {
     /// Where the results are. `None` if they may be in several folders, or if a worker of version 0.3 has not said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Destination>,
+    /// Details of the command that workers do not compare. Versions up to 0.4 ignore them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 /// Where a worker puts the output of its items.
@@ -59,7 +64,12 @@ impl Usage {
             started_ms: now,
             updated_ms: now,
             results: None,
+            note: None,
         }
+    }
+
+    pub fn with_note(self, note: Option<&str>) -> Usage {
+        Usage { note: note.map(|note| shortened(note, MAX_NOTE_BYTES)), ..self }
     }
 
     /// The same use, by a worker with this `destination`, of a shard that may have been used `earlier`.

@@ -83,6 +83,7 @@ impl Details {
         }
         let json = json!({
             "command": usage.map(|usage| &usage.command), "started_ms": usage.map(|usage| usage.started_ms),
+            "label_note": usage.and_then(|usage| usage.note.as_ref()),
             "duration_ms": duration.map(|duration| duration.as_millis() as u64),
             "running": running.iter().map(|item| item.json()).collect::<Value>(), "causes": cause_json(&groups),
         });
