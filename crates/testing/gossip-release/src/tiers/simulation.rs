@@ -54,7 +54,7 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     let options = ["--seed", &seed, "--seconds", &sweep_seconds(record.settings).to_string()];
     let started = Instant::now();
     let mut command = process::command("tools/sim-client");
-    command.args(options);
+    command.args(options).env("GOSSIP_STORE", record.new_path(plan::CLIENT_SIMULATION)?);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
     let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
