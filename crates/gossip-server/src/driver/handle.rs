@@ -378,6 +378,7 @@ mod tests {
         let published = Published {
             applied: watch::channel(0).1,
             ready: watch::channel(false).1,
+            other_leader: watch::channel(None).1,
             members: watch::channel(Members::default()).1,
             level: watch::channel(Level::default()).1,
             watchers: Watchers::default(),
