@@ -57,6 +57,7 @@ provide() {
         cargo-deny) conda_tool cargo-deny 0.19.0 ;;
         clippy) cargo clippy --version >/dev/null 2>&1 || rustup_add component clippy ;;
         clj-kondo) npm_tool clj-kondo clj-kondo@2025.10.23 ;;
+        go) conda_tool go 1.26 go-nocgo ;;
         lein) have lein || apt_install leiningen ;;
         npm | shellcheck | sqlite3) have "$1" || apt_install "$1" ;;
         # mypy must find the types of the tests' libraries, so they share a venv.

@@ -20,9 +20,17 @@ fn with_real_script() -> Checkout {
     for name in ["shellcheck", "actionlint", "cargo-deny", "clj-kondo", "cargo-semver-checks", "sqlite3", "rustup"] {
         checkout.script(&format!("path/{name}"), "true");
     }
-    for name in
-        ["path/npm", "path/ruff", "path/mypy", "path/pytest", "tools/format-clojure", "tools/readme", "tools/fuzz"]
-    {
+    for name in [
+        "path/npm",
+        "path/ruff",
+        "path/mypy",
+        "path/pytest",
+        "tools/format-clojure",
+        "tools/readme",
+        "tools/fuzz",
+        "path/go",
+        "tools/examples",
+    ] {
         checkout.script(name, "true");
     }
     checkout.script("target/debug/gossip-verify", "true");
