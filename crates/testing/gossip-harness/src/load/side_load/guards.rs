@@ -95,6 +95,8 @@ impl Guards {
             let leader = if rng.chance(40) { client.status().await.ok().map(|status| status.leader) } else { None };
             let link = links.iter().find(|(node, _)| Some(*node) == leader.as_ref()).map(|(_, link)| link);
             let client = link.map_or_else(|| unpinned.clone(), |link| client.pinned(&link.address().to_string()));
+            // This load loses leases on purpose.
+            let client = client.on_warning(|_| {});
             let attempt = Attempt {
                 guards: &self,
                 process: FirstProcess::Guards as i64 + number as i64,
