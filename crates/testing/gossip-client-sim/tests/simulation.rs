@@ -36,29 +36,25 @@ fn violations(output: &str) -> Vec<&str> {
     output.lines().filter(|line| line.starts_with("VIOLATION")).collect()
 }
 
+/// The build is not optimized, so longer sweeps are left to `make sim-client`.
 #[test]
-fn a_short_sweep_finds_no_violation_and_reaches_every_event() {
-    assert!(Folder::new().run(0, "sweep --seeds 100").contains("no violation in 100 seeds"));
+fn a_short_sweep_finds_no_violation_but_misses_a_kind_of_event() {
+    let output = Folder::new().run(2, "sweep --seed 4 --seeds 6");
+    assert!(output.contains("UNKNOWN 6 seeds from 4 had no"), "{output}");
 }
 
 #[test]
-fn a_sweep_that_misses_a_kind_of_event_is_unknown() {
-    assert!(Folder::new().run(2, "sweep --seeds 1").contains("UNKNOWN 1 seeds from 1 had no"));
-}
-
-#[test]
-fn a_seed_repeats_exactly() {
+fn a_seed_repeats_exactly_even_with_more_logging() {
     let folder = Folder::new();
     let mut previous_hash = String::new();
-    for seed in 1..=6 {
-        let arguments = format!("replay --seed {seed}");
-        let first = folder.run(0, &arguments);
-        let second = folder.run(0, &arguments);
-        let difference = first.lines().zip(second.lines()).find(|(a, b)| a != b);
-        assert!(first == second, "seed {seed}: {difference:#?}");
+    for seed in 1..=3 {
+        let first = folder.run(0, &format!("replay --seed {seed}"));
+        let second = folder.run(0, &format!("replay --seed {seed} --debug"));
+        let repeated = || second.lines().filter(|line| !line.contains(" DEBUG "));
+        let difference = first.lines().zip(repeated()).find(|(a, b)| a != b);
+        assert!(first.lines().eq(repeated()), "seed {seed}: {difference:#?}");
 
         let hash = first.lines().find(|line| line.contains("the hash of all packets")).expect("a hash");
-        assert!(folder.run(0, &format!("{arguments} --debug")).contains(hash), "logging changed seed {seed}");
         assert_ne!(hash, previous_hash, "the seed has no effect");
         previous_hash = hash.into();
     }
@@ -67,9 +63,9 @@ fn a_seed_repeats_exactly() {
 #[test]
 fn a_search_under_a_schedule_ends_with_a_report_and_a_command_that_fails_alike() {
     let folder = Folder::with_schedule(include_str!("power-loss.edn"));
-    assert!(folder.run(0, "sweep --seeds 3 --schedule faults.edn").contains("This was a search"));
+    assert!(folder.run(0, "sweep --seeds 1 --schedule faults.edn").contains("This was a search"));
 
-    let search = folder.run(1, "sweep --seeds 30 --jobs 1 --schedule faults.edn --mutant ack-before-sync");
+    let search = folder.run(1, "sweep --seeds 5 --jobs 1 --schedule faults.edn --mutant ack-before-sync");
     let (_, command) = search.lines().find_map(|line| line.split_once(" replay ")).expect("a command");
     let replay = folder.run(1, &format!("replay {command}"));
     assert!(!violations(&search).is_empty());
