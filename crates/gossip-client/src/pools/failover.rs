@@ -41,7 +41,8 @@ impl Survey {
     pub(super) async fn take(client: &Client, run: &str) -> Result<Survey, Error> {
         let started = Instant::now();
         let before = owners(client, run).await;
-        sleep((started.elapsed() * SURVEY_FACTOR).clamp(SURVEY_TIME, LONGEST_SURVEY_TIME)).await;
+        let items = before.as_ref().map_or(0, BTreeMap::len);
+        sleep(survey_time(started.elapsed(), items)).await;
         let before = before?;
         let mut after = owners(client, run).await?;
         after.retain(|shard, owner| owner.is_failing || before.get(shard) == Some(owner));
@@ -52,6 +53,12 @@ impl Survey {
     fn workers(&self, is_failing: bool) -> BTreeSet<&str> {
         self.0.values().filter(|owner| owner.is_failing == is_failing).map(|owner| owner.worker.as_str()).collect()
     }
+}
+
+/// An outage also makes a listing slow, so the number of its pages limits the result.
+fn survey_time(listing_time: Duration, items: usize) -> Duration {
+    let pages = items.div_ceil(PAGE_SIZE as usize) as u32;
+    (listing_time * SURVEY_FACTOR).min(SURVEY_TIME * pages).clamp(SURVEY_TIME, LONGEST_SURVEY_TIME)
 }
 
 async fn owners(client: &Client, run: &str) -> Result<BTreeMap<String, Owner>, Error> {

@@ -141,3 +141,9 @@ async fn a_broken_worker_takes_the_items_back_when_it_is_alone() {
     pool.free = pool.held.remove(1);
     assert_eq!(pool.balance(), 4);
 }
+
+#[test]
+fn a_slow_listing_delays_the_survey_only_in_a_large_pool() {
+    let seconds = |items| survey_time(Duration::from_secs(2), items).as_secs();
+    assert_eq!([0, 4, 3_000, 100_000].map(seconds), [5, 5, 15, 40]);
+}
