@@ -6,7 +6,7 @@ use std::path::Path;
 
 use gossip_common::atomic_file::AtomicFile;
 use gossip_common::data_folder;
-use gossip_core::consensus::Group;
+use gossip_core::consensus::{Group, Recovered, StartError};
 use gossip_core::coordination::State;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::mutants::Planted;
@@ -36,9 +36,19 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     {
         warn(&warning);
     }
-    let Salvaged { identity, recovered, damage, loss, is_term_known } = salvaged?;
-    let empty = State::new(Quotas::default(), Planted::NONE);
-    let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
+    let Salvaged { identity, recovered, mut damage, mut loss, is_term_known } = salvaged?;
+    let group = match replay(recovered) {
+        Ok(group) => group,
+        Err(error) => {
+            let problem = format!("{}: {error}", data.display());
+            // The log is read again, so that the usual case needs no copy of it.
+            let recovered = salvage_with(data, Founding::initial_state)?.recovered;
+            let Ok(group) = replay_consistent_part(&recovered) else { return Err(Exit::Fatal(problem)) };
+            damage.push(problem);
+            loss.last_saved = group.status().applied;
+            group
+        }
+    };
     let cluster = identity.as_ref().map_or(UNKNOWN_CLUSTER, |identity| &identity.cluster);
     let fence_offset = identity.as_ref().map_or(0, |identity| identity.fence_offset);
     let mut backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.with_fence_offset(fence_offset).encode();
@@ -67,6 +77,23 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
         warn(&format!("no entry is lost. The backup is complete up to the last entry, {}", loss.last_saved));
     }
     Ok(())
+}
+
+fn replay(recovered: Recovered) -> Result<Group<State>, StartError> {
+    Group::read_through(recovered, State::new(Quotas::default(), Planted::NONE))
+}
+
+/// Stops before the first entry that cannot be applied. A leader whose disk was reverted can append such an entry.
+fn replay_consistent_part(recovered: &Recovered) -> Result<Group<State>, StartError> {
+    let replay_until = |last: u64| {
+        let mut part = recovered.clone();
+        part.entries.retain(|entry| entry.index <= last);
+        part.hard_state.commit = last;
+        replay(part)
+    };
+    let consistent = recovered.entries.partition_point(|entry| replay_until(entry.index).is_ok());
+    let snapshot_index = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
+    replay_until(snapshot_index + consistent as u64)
 }
 
 fn check_target(data: &Path, file: &Path) -> Result<(), String> {
@@ -101,4 +128,31 @@ fn describe(loss: Loss) -> String {
         (_, false) => format!("entries {first_lost} to {last_known} are lost"),
     };
     format!("{lost}. The backup was written, but may lack acknowledged work after entry {last_saved}")
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_core::consensus::{Member, Members};
+    use raft::eraftpb::{Entry, HardState};
+
+    use super::*;
+
+    #[test]
+    fn the_entries_before_one_that_cannot_be_applied_are_saved() {
+        let member = Member { id: 1, name: "n1".into(), address: "n1:7000".into(), voter: true };
+        let members = Members { nodes: vec![member], next_id: 2 };
+        let snapshot = Group::bootstrap_record(&members, &State::new(Quotas::default(), Planted::NONE));
+        for bad in 2..=6 {
+            let entry = |index| {
+                let data = if index == bad { vec![0xff] } else { Vec::new() };
+                Entry { index, term: 2, data: data.into(), ..Entry::default() }
+            };
+            let recovered = Recovered {
+                snapshot: Some(snapshot.clone()),
+                hard_state: HardState { term: 2, commit: 6, ..HardState::default() },
+                entries: (2..=6).map(entry).collect(),
+            };
+            assert_eq!(replay_consistent_part(&recovered).unwrap().status().applied, bad - 1);
+        }
+    }
 }
