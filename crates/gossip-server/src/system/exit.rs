@@ -1,6 +1,6 @@
 //! The errors that end the process.
 
-use crate::store::StoreError;
+use gossip_storage::StoreError;
 
 /// Why a node failed to start, or stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
