@@ -68,7 +68,8 @@ pub(crate) async fn warnings(client: &Client) -> Vec<String> {
 fn warning(owner: &str, scope: &str, (name, used, format): Amount, quota: Option<u64>) -> Option<String> {
     let percent = (u128::from(used?) * 100).checked_div(quota?.into()).filter(|percent| *percent >= WARNING_PERCENT)?;
     Some(format!(
-        "{owner} uses {percent} % of its quota of {name} ({} of {}). At the quota, new runs and locks are refused. \
+        "{owner} uses {percent} % of its quota of {name} ({} of {}). \
+         At the quota, new runs are refused, and new locks may be. \
          Delete ended runs with `gossipctl run delete`, create runs with --retain, or raise the quota with \
          `gossipctl quota set {scope} --{name} N`",
         format(used?),

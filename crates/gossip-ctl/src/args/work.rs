@@ -42,8 +42,8 @@ pub struct Work {
     /// Jobs only: store and compare this text instead of the command
     #[arg(long, value_name = "TEXT")]
     pub label: Option<OsString>,
-    /// For the Python package: store this text beside the label, without comparing it
-    #[arg(long, requires = "label", hide = true)]
+    /// Jobs only: store this text beside the label. Workers do not compare it
+    #[arg(long, requires = "label", value_name = "TEXT")]
     pub label_note: Option<String>,
     /// Jobs only: print each line of output at once, also from a try that fails later
     #[arg(long)]
