@@ -34,7 +34,7 @@ pub(crate) struct Inputs {
     pub(crate) schedule: Option<Schedule>,
     pub(crate) nodes: Option<usize>,
     pub(crate) mutant: Option<String>,
-    /// How the simulation differs from the stored run.
+    /// The planted bug, and how the simulation differs from the stored run.
     pub(crate) notes: Vec<String>,
     /// The arguments that select these inputs.
     pub(crate) arguments: Vec<String>,
@@ -53,6 +53,7 @@ impl InputArgs {
         if let Some(mutant) = &inputs.mutant {
             ensure!(Planted::named(mutant).is_some(), "--mutant {mutant}: the nodes have no such planted bug");
             inputs.arguments.extend(["--mutant".into(), mutant.clone()]);
+            inputs.notes.push(format!("planted bug: {mutant}"));
         }
         Ok(inputs)
     }
@@ -72,7 +73,8 @@ impl Inputs {
         let nodes = *self.nodes.get_or_insert(if names.is_empty() { 3 } else { names.len() });
         ensure!(matches!(nodes, 1 | 3 | 5), "the run has {nodes} nodes, but a cluster has 1, 3 or 5");
         names.extend((names.len()..nodes).map(node_name));
-        let mut schedule = Schedule::read(&file, &names[..nodes], MAX_WORKERS)?;
+        let mut schedule = Schedule::read(&file, &names[..nodes], MAX_WORKERS)
+            .context("expected a run's folder, or a file like its schedule.edn")?;
         let had_faults = schedule.faults() > 0;
         schedule.steps.retain(|step| {
             let Some(reason) = why_unplayable(&step.action) else { return true };

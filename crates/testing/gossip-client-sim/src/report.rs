@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use gossip_check::history;
-use gossip_check::judge::Doubt;
+use gossip_check::judge::{Doubt, Validity};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use gossip_harness::result::{self, RunResult};
 use gossip_harness::schedule::node_name;
@@ -36,8 +36,11 @@ pub(crate) struct Summary {
 impl Summary {
     pub(crate) fn of(outcome: &Outcome) -> Self {
         let verdict = &outcome.verdict;
-        let of_history = verdict.violations().map(|(rule, violation)| format!("{rule}: {}", violation.message));
-        let mut violations: Vec<String> = verdict.diagnostics.system.iter().cloned().chain(of_history).collect();
+        let of_guarantees = verdict.violations().map(|(rule, violation)| format!("{rule}: {}", violation.message));
+        let failed = verdict.checkers.iter().filter(|checker| checker.validity == Validity::False);
+        let of_checkers = failed.map(|checker| format!("{}: {}", checker.name, checker.detail));
+        let mut violations: Vec<String> =
+            verdict.diagnostics.system.iter().cloned().chain(of_checkers).chain(of_guarantees).collect();
         let mut rules = std::collections::BTreeSet::new();
         violations.retain(|violation| rules.insert(violation.split(':').next().map(str::to_owned)));
         Summary { violations, unexplained: verdict.doubts(Doubt::Unexplained), coverage: outcome.coverage.clone() }

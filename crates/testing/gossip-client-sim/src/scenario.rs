@@ -74,7 +74,8 @@ impl Scenario {
         let length = if is_planned { planned_length } else { planned_length.max(last_step + AFTER_LAST_STEP) };
         let end = START + length + if extra == LowDisk { LOW_DISK_TAIL } else { 0 };
         let snapshot_entries = *random.pick(&[16, 60, 200, 50_000]);
-        let forwards = random.chance(50);
+        // The contract load expects each node to respond itself.
+        let forwards = random.chance(50) && extra != Contract;
         let mutant = inputs.mutant.clone();
         Scenario { seed, nodes, schedule, is_planned, end, extra, forwards, snapshot_entries, mutant }
     }
