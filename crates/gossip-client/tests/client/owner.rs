@@ -160,7 +160,8 @@ async fn work_is_not_polled_after_its_lease_has_expired_and_repeated_losses_are_
     let node = Node::start(vec![]).await;
     let clock = Set::default();
     let warnings = Arc::new(Mutex::new(Vec::new()));
-    let (printed, ending) = (warnings.clone(), node.clone());
+    let printed = warnings.clone();
+    let ending = node.clone();
     let client = client(&node, clock.clone()).on_warning(move |text| {
         printed.lock().unwrap().push(text.to_owned());
         ending.then(refuse("RUN_ENDED"));

@@ -28,8 +28,8 @@ pub struct Config {
     pub keep_entries: u64,
     /// The size limit for those entries.
     pub keep_bytes: u64,
-    /// While a follower catches up from a snapshot, the leader delays taking a new snapshot until the log has grown by this many
-    /// bytes.
+    /// While a follower catches up from a snapshot, the leader delays taking a new snapshot until the log
+    /// has grown by this many bytes.
     pub catch_up_bytes: u64,
     /// The size limit for uncommitted entries. Further requests are rejected.
     pub max_uncommitted_bytes: u64,
@@ -45,7 +45,8 @@ pub struct Config {
     pub seed: u64,
     /// The highest cluster level (format version) that this node can read.
     pub knows: Level,
-    /// The highest cluster level that this node allows the cluster to upgrade to. An operator can set it lower than `knows`.
+    /// The highest cluster level that this node allows the cluster to upgrade to.
+    /// An operator can set it lower than `knows`.
     pub raise_to: Level,
 }
 

@@ -20,8 +20,8 @@ impl Quarantine {
         self.nodes.contains(&id)
     }
 
-    /// Whether the node `own` handles a message. A quarantined node may have the only copy of acknowledged writes, so no
-    /// snapshot may replace its state. It then ignores all messages, or the leader would keep sending the snapshot.
+    /// Whether the node `own` handles a message. A quarantined node may have the only copy of acknowledged writes,
+    /// so no snapshot may replace its state. It then ignores all messages, or the leader would keep sending it.
     pub(super) fn admits(&mut self, own: NodeId, kind: MessageType) -> bool {
         self.has_refused_snapshot =
             self.contains(own) && (self.has_refused_snapshot || kind == MessageType::MsgSnapshot);
