@@ -71,7 +71,8 @@ fn a_search_under_a_schedule_ends_with_a_report_and_a_command_that_fails_alike()
     assert!(!violations(&search).is_empty());
     assert_eq!(violations(&replay), violations(&search));
 
-    let read = |file| fs::read_to_string(folder.0.path().join("store/latest").join(file)).expect(file);
+    let report = search.lines().find_map(|line| line.strip_prefix("  report: ")).expect("a report");
+    let read = |file| fs::read_to_string(folder.0.path().join(report).with_file_name(file)).expect(file);
     assert!(read("report.txt").lines().any(|row| row.contains("Durability (S8)") && row.contains("FAIL")));
     assert!(read("n1.log").contains("starting"));
 }

@@ -28,7 +28,9 @@ pub(super) fn check_order(evidence: &Evidence) -> Checked {
         let waited_until = first_grants.get(&earlier.holder[..]).map_or(earlier.to, |at| earlier.to.min(*at));
         let others = record.lock_calls.iter().filter(|other| other.lock == earlier.lock);
         for later in others.filter(|other| (earlier.from + ROUND_TRIPS..waited_until).contains(&other.from)) {
-            let decided = first_grants.get(&later.holder[..]).map_or(waited_until, |at| waited_until.min(*at));
+            // A cancelled call is repeated without a wait. That may take a lock between two holders, and releases it.
+            let granted = first_grants.get(&later.holder[..]).filter(|at| **at <= later.to);
+            let decided = granted.map_or(waited_until, |at| waited_until.min(*at));
             // A request says how long its caller has waited, so a delayed one loses some of that time.
             let is_queued = conditions.service[earlier.worker].is_clear_before(decided, PROMPT)
                 && conditions.timely[earlier.worker].is_clear_before(decided, decided - earlier.from);
