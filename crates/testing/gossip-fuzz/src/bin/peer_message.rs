@@ -110,6 +110,6 @@ fn seeds() -> Vec<Vec<u8>> {
     let metadata = install.mut_snapshot().mut_metadata();
     (metadata.index, metadata.term) = (snapshot.index, snapshot.term);
     metadata.set_conf_state(snapshot.conf_state);
-    let install = [Frame::SnapshotPart(snapshot.data.to_vec().into()), Frame::Raft(encode(install))];
+    let install = [Frame::SnapshotPart(snapshot.data.to_vec()), Frame::Raft(encode(install))];
     vec![record(1), record(2), join(&install.map(frame))]
 }
