@@ -9,6 +9,7 @@ mod batch;
 mod change_history;
 mod clock;
 mod codec;
+mod commit_request;
 mod config;
 mod contacts;
 mod digest;

@@ -61,6 +61,9 @@ pub enum Input<M: StateMachine> {
     /// The caller has disconnected or timed out. The request is dropped if it is still queued, and gets
     /// [`Refusal::Timeout`] in any case. A command that is in the log may still be applied.
     Cancel(Token),
+    /// A caller waits until this node has applied the entry at this index. A follower then requests the commit index,
+    /// which would otherwise come with the next append or heartbeat.
+    AwaitEntry(u64),
     /// Another node cannot be reached at the moment: stop pipelining to it.
     Unreachable(NodeId),
     /// Another node has announced the highest cluster level that it supports.

@@ -27,6 +27,8 @@ pub(super) fn raft_config(id: NodeId, config: &Config, applied: u64, planted: Pl
         check_quorum: rules::checks_quorum(planted),
         batch_append: !rules::joins_entries_itself(planted),
         pre_vote: true,
+        // See `commit_request`.
+        skip_bcast_commit: true,
         read_only_option: raft::ReadOnlyOption::Safe,
         max_committed_size_per_ready: 16 << 20,
         max_uncommitted_size: config.max_uncommitted_bytes.max(config.max_message_bytes),

@@ -1,6 +1,7 @@
 //! Tests of the Raft group on a simulated network: elections, reads, snapshots, queues and random faults.
 
 mod catch_up;
+mod commit_index;
 mod comparison;
 mod congestion;
 mod health;

@@ -12,7 +12,7 @@ use gossip_core::consensus::{
 use gossip_core::coordination::{OpId, Stamp};
 use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
-use raft::eraftpb::Message;
+use raft::eraftpb::{Message, MessageType};
 
 /// A state machine that holds a list of numbers. Adding a negative number blocks until 0 is added.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -104,6 +104,8 @@ pub(crate) struct Net {
     pub(crate) fatal: Vec<(u64, String)>,
     /// Rejected messages, with their sender and the reason.
     pub(crate) bad: Vec<(u64, BadMessage)>,
+    /// The type of each message that was sent.
+    pub(crate) sent: Vec<MessageType>,
     /// The leader of each term.
     pub(crate) leaders: BTreeMap<u64, u64>,
     queue: BinaryHeap<Reverse<(Time, u64)>>,
@@ -147,6 +149,7 @@ impl Net {
             delayed_data: BTreeMap::new(),
             fatal: Vec::new(),
             bad: Vec::new(),
+            sent: Vec::new(),
             leaders: BTreeMap::new(),
             queue: BinaryHeap::new(),
             events: BTreeMap::new(),
@@ -323,6 +326,7 @@ impl Net {
     }
 
     fn send(&mut self, message: Box<Message>) {
+        self.sent.push(message.get_msg_type());
         self.note(message.from ^ message.to << 8 ^ message.term << 16 ^ message.index << 32);
         if self.draw(100) < self.loss {
             return;

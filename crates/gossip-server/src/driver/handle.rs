@@ -313,6 +313,14 @@ impl Handle {
         self.published.applied.clone()
     }
 
+    /// Returns once this node has applied the entry at `index`, or consensus has stopped.
+    pub(crate) async fn await_entry(&self, index: u64) {
+        if *self.published.applied.borrow() < index {
+            self.send(Event::AwaitEntry(index));
+            let _ = self.applied().wait_for(|applied| *applied >= index).await;
+        }
+    }
+
     /// Subscribes to the changes of one run.
     pub fn changes(&self, tenant: TenantId, run: RunId) -> Subscription {
         self.published.watchers.subscribe((tenant, run))
