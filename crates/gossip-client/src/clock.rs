@@ -46,6 +46,11 @@ impl Moment {
         Moment(self.0.saturating_sub(nanos(by)))
     }
 
+    /// The latest multiple of `step` that is not after this moment.
+    pub(crate) fn round_down(self, step: Duration) -> Self {
+        Moment(self.0 - self.0 % nanos(step).max(1))
+    }
+
     /// The time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Moment) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -93,7 +98,12 @@ impl Clock for RuntimeClock {
 /// Returns the time until which a holder may rely on a lease. The lease is measured from when the request was `sent`,
 /// and is shortened by the fraction `drift_margin`.
 pub fn believed_until(sent: Moment, lease: Duration, drift_margin: f64) -> Moment {
-    sent.after(lease.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0)))
+    sent.after(without_margin(lease, drift_margin))
+}
+
+/// The part of a lease that its holder may rely on.
+pub(crate) fn without_margin(lease: Duration, drift_margin: f64) -> Duration {
+    lease.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0))
 }
 
 #[cfg(test)]

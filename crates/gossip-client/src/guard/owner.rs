@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep};
 
 use super::belief::{LeaseValidity, Lost};
 use super::exit::{self, Releasing};
-use super::keeper::{Timing, keep};
+use super::keeper::{Timing, keep, next_renewal};
 use super::request::{NoGuard, Request, Source};
 use crate::client::Client;
-use crate::clock::{Moment, RuntimeClock};
+use crate::clock::{Moment, RuntimeClock, without_margin};
 use crate::endpoints::Pool;
 use crate::error::{Error, TRANSPORT};
 use crate::opid::OpId;
@@ -183,9 +183,9 @@ impl Task {
         let renew =
             |now| async move { Ok(client.renew(OpId::rising(now), run, lease, options.lease).await?.believed_until) };
         // Count from when the lease was requested. After a slow response, less than `every` may be left of it.
-        let requested = belief.until().before(first.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0)));
+        let requested = belief.until().before(without_margin(first, drift_margin));
         let first_interval = if first < options.lease { self.timing.every.min(first / 3) } else { self.timing.every };
-        let due = requested.min(client.now()).after(first_interval);
+        let due = next_renewal(requested.min(client.now()), first_interval);
         keep(belief, self.timing, due, renew).await;
     }
 

@@ -6,6 +6,7 @@ use gossip_proto::v1;
 
 use super::LeaseOptions;
 use crate::client::Client;
+use crate::clock::without_margin;
 use crate::convert::millis;
 use crate::error::{DEADLINE, Error};
 use crate::opid::OpId;
@@ -45,7 +46,7 @@ pub(crate) enum NoGuard {
 impl NoGuard {
     /// The error for a lease of which no more than the notice period was left.
     pub(super) fn too_short(lease: Duration, notice: Duration, drift_margin: f64) -> Self {
-        if lease.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0)) <= notice {
+        if without_margin(lease, drift_margin) <= notice {
             let message = format!("notice: {notice:?} and the drift margin leave nothing of a lease of {lease:?}");
             return NoGuard::NotGranted(Error::own("INVALID_ARGUMENT", true, message));
         }
