@@ -3,8 +3,9 @@
 
 mod valgrind;
 
+use std::ops::Range;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde_json::json;
@@ -12,17 +13,27 @@ use tokio::time::sleep;
 
 use self::valgrind::Counter;
 use crate::gossip::{Gossip, Setup};
-use crate::load::{self, Cycle};
+use crate::load;
 use crate::services::Service;
 
-const WARM_UP_CYCLES: u64 = 10;
-const MEASURED_CYCLES: u64 = 100;
+const WARM_UP_CYCLES: Range<u64> = 0..10;
+const LONE_CYCLES: Range<u64> = 10..60;
+const CONSECUTIVE_CYCLES: Range<u64> = 60..160;
+
+/// The time from one lone write to the next. Even under Valgrind, the nodes are idle in between.
+const LONE_INTERVAL: Duration = Duration::from_millis(33);
 
 /// How many times the last release's count is tolerated.
 const TOLERATED_RATIO: f64 = 1.05;
 
-const NAMES: [&str; 4] =
-    ["leader instructions", "leader system calls", "follower instructions", "follower system calls"];
+const NAMES: [&str; 6] = [
+    "leader instructions",
+    "leader system calls",
+    "follower instructions",
+    "follower system calls",
+    "leader system calls, lone write",
+    "follower system calls, lone write",
+];
 
 /// A count exceeds that of the last release.
 #[derive(Debug)]
@@ -51,7 +62,7 @@ pub(crate) async fn print(
         let value = current[index];
         let before = released.map(|counts| counts[index]);
         let comparison = before.map(|before| format!("  last release {before:9.1}  ratio {:.2}", value / before));
-        println!("  {name:22} {value:9.1}{}", comparison.unwrap_or_default());
+        println!("  {name:34} {value:9.1}{}", comparison.unwrap_or_default());
         rows.push(json!({ "name": name, "value": value, "last_release": before }));
     }
     if let Some(path) = json {
@@ -60,14 +71,14 @@ pub(crate) async fn print(
     Ok(released.and_then(|released| rise(current, released)))
 }
 
-fn rise(current: [f64; 4], released: [f64; 4]) -> Option<Rise> {
+fn rise(current: [f64; 6], released: [f64; 6]) -> Option<Rise> {
     let risen = (0..NAMES.len()).filter(|index| current[*index] > released[*index] * TOLERATED_RATIO);
     let names: Vec<&str> = risen.map(|index| NAMES[index]).collect();
     (!names.is_empty()).then_some(Rise(names))
 }
 
 /// Returns the counts in the order of [`NAMES`].
-async fn measure(program: Option<&Path>, profiles: Option<&Path>) -> Result<[f64; 4]> {
+async fn measure(program: Option<&Path>, profiles: Option<&Path>) -> Result<[f64; 6]> {
     let temporary = tempfile::tempdir()?;
     let folder = profiles.unwrap_or(temporary.path());
     let clock = temporary.path().join("clock");
@@ -85,27 +96,43 @@ async fn measure(program: Option<&Path>, profiles: Option<&Path>) -> Result<[f64
     let service = Gossip::<false>::launch(&setup).await?;
     service.create_run(1).await?;
     let mut worker = service.workers(1, false, 0).await?.remove(0);
-    run_cycles(&mut worker, 0..WARM_UP_CYCLES).await?;
-    // Valgrind slows the nodes down. Their clocks must follow, or timers would expire between commits.
-    std::fs::write(&clock, "rate=0.01")?;
+    load::run_paced(&mut worker, WARM_UP_CYCLES, LONE_INTERVAL).await?;
 
     let leader = service.leader().await?;
     let mut servers: Vec<_> = service.servers().iter().collect();
     servers.sort_by_key(|server| server.endpoint != leader);
     let mut counters = [servers[0], servers[1]].map(|server| Counter::new(folder, server.pid()));
-    take_counts(&mut counters)?;
+    let lone = count(&mut counters, load::run_paced(&mut worker, LONE_CYCLES, LONE_INTERVAL)).await?;
+    let [_, lone_leader_calls, _, lone_follower_calls] = lone;
 
+    // Valgrind slows the nodes down. Their clocks must follow, or timers would expire between consecutive writes.
+    std::fs::write(&clock, "rate=0.01")?;
+    let consecutive = count(&mut counters, load::run_paced(&mut worker, CONSECUTIVE_CYCLES, Duration::ZERO)).await?;
+    let [leader_instructions, leader_calls, follower_instructions, follower_calls] = consecutive;
+    Ok([
+        leader_instructions,
+        leader_calls,
+        follower_instructions,
+        follower_calls,
+        lone_leader_calls,
+        lone_follower_calls,
+    ])
+}
+
+/// The counts for each operation of `load`, without the work that idle nodes do in the same time.
+async fn count(counters: &mut [Counter; 2], load: impl Future<Output = Result<u32>>) -> Result<[f64; 4]> {
+    take_counts(counters)?;
     let started = Instant::now();
-    let operations = run_cycles(&mut worker, WARM_UP_CYCLES..WARM_UP_CYCLES + MEASURED_CYCLES).await?;
-    let busy = take_counts(&mut counters)?;
+    let operations = load.await?;
+    let busy = take_counts(counters)?;
     let busy_time = started.elapsed();
     sleep(busy_time).await;
-    let idle = take_counts(&mut counters)?;
+    let idle = take_counts(counters)?;
     let idle_time = started.elapsed() - busy_time;
 
     // Probes of the connections run on real time, so a slow machine would add more of them.
     let idle_share = busy_time.div_duration_f64(idle_time);
-    Ok(std::array::from_fn(|index| (busy[index] - idle[index] * idle_share) / operations as f64))
+    Ok(std::array::from_fn(|index| (busy[index] - idle[index] * idle_share) / f64::from(operations)))
 }
 
 fn take_counts([leader, follower]: &mut [Counter; 2]) -> Result<[f64; 4]> {
@@ -115,23 +142,13 @@ fn take_counts([leader, follower]: &mut [Counter; 2]) -> Result<[f64; 4]> {
     Ok(counts.map(|count| count as f64))
 }
 
-/// Returns the number of operations.
-async fn run_cycles(worker: &mut impl Cycle, cycles: std::ops::Range<u64>) -> Result<u64> {
-    let mut operations = 0;
-    for step in cycles.flat_map(load::steps) {
-        worker.step(step).await?;
-        operations += 1;
-    }
-    Ok(operations)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_a_rise_above_five_percent_is_reported() {
-        assert!(rise([104.9, 50.0, 100.0, 100.0], [100.0; 4]).is_none());
-        assert_eq!(rise([50.0, 100.0, 105.1, 100.0], [100.0; 4]).unwrap().0, ["follower instructions"]);
+        assert!(rise([104.9, 50.0, 100.0, 100.0, 100.0, 100.0], [100.0; 6]).is_none());
+        assert_eq!(rise([50.0, 100.0, 105.1, 100.0, 100.0, 100.0], [100.0; 6]).unwrap().0, ["follower instructions"]);
     }
 }

@@ -1,10 +1,15 @@
 //! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it. Also etcd's own lock.
 
+use std::convert::Infallible;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::channel::mpsc;
+use gossip_core::consensus::Config;
 use tempfile::TempDir;
+use tokio::time::{Instant, sleep_until};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::load::{Cycle, Step};
@@ -100,13 +105,59 @@ impl Session {
     }
 }
 
-/// The installed etcd.
-pub(crate) struct Etcd {
+/// One stream for the renewals of many leases.
+#[derive(Clone, Debug)]
+pub(crate) struct KeepAlive {
+    client: LeaseClient<Channel>,
+    requests: mpsc::UnboundedSender<wire::LeaseKeepAliveRequest>,
+    opened: Instant,
+}
+
+impl KeepAlive {
+    /// etcd's own client sends the renewals that are due at this interval.
+    const TICK: Duration = Duration::from_millis(500);
+
+    /// The future reads the responses, until one is an error.
+    pub(crate) fn open(channel: Channel) -> (Self, impl Future<Output = Result<Infallible>>) {
+        let mut client = LeaseClient::new(channel);
+        let (requests, outgoing) = mpsc::unbounded();
+        let stream = KeepAlive { client: client.clone(), requests, opened: Instant::now() };
+        let read_responses = async move {
+            let mut responses = client.lease_keep_alive(outgoing).await?.into_inner();
+            loop {
+                let response = responses.message().await?.context("etcd closed the stream of renewals")?;
+                ensure!(response.ttl > 0, "a lease of etcd has expired");
+            }
+        };
+        (stream, read_responses)
+    }
+
+    /// Takes a lease, and renews it at this interval.
+    pub(crate) async fn hold(mut self, lease: Duration, interval: Duration) -> Result<Infallible> {
+        let request = wire::LeaseGrantRequest { ttl: lease.as_secs().try_into()? };
+        let id = self.client.lease_grant(request).await?.into_inner().id;
+        let ticks = self.opened.elapsed().div_duration_f64(Self::TICK).ceil();
+        let mut due = self.opened + Self::TICK.mul_f64(ticks);
+        loop {
+            due += interval;
+            sleep_until(due).await;
+            self.requests.unbounded_send(wire::LeaseKeepAliveRequest { id })?;
+        }
+    }
+}
+
+/// The installed etcd, with its default settings.
+pub(crate) type Etcd = Cluster<false>;
+
+/// The same, with the election timeout and the heartbeat interval of gossip-rs.
+pub(crate) type EtcdWithEqualTimeouts = Cluster<true>;
+
+pub(crate) struct Cluster<const EQUAL_TIMEOUTS: bool> {
     servers: Vec<Server>,
     _folder: TempDir,
 }
 
-impl Etcd {
+impl<const EQUAL_TIMEOUTS: bool> Cluster<EQUAL_TIMEOUTS> {
     async fn launch(network: Option<&mut Network>, program: Option<&Path>) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let addresses = gossip_programs::free_addresses(2 * NODES);
@@ -122,16 +173,22 @@ impl Etcd {
             command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
             command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &advertised_url]);
             command.arg("--data-dir").arg(folder.path().join(format!("n{n}")));
+            if EQUAL_TIMEOUTS {
+                let ours = Config::default();
+                let heartbeat_interval = ours.tick * ours.heartbeat_ticks as u32;
+                command.arg(format!("--election-timeout={}", ours.election_timeout().as_millis()));
+                command.arg(format!("--heartbeat-interval={}", heartbeat_interval.as_millis()));
+            }
             Server::start(command, client.clone(), &folder.path().join(format!("n{n}.log")))
         };
         let servers = (1..).zip(clients.iter().zip(peers)).map(start).collect::<Result<Vec<_>>>()?;
-        let service = Etcd { servers, _folder: folder };
+        let service = Cluster { servers, _folder: folder };
         service.leader().await?;
         Ok(service)
     }
 }
 
-impl Replicated for Etcd {
+impl<const EQUAL_TIMEOUTS: bool> Replicated for Cluster<EQUAL_TIMEOUTS> {
     async fn start_in(network: &mut Network, program: Option<&Path>, _: usize) -> Result<Self> {
         Self::launch(Some(network), program).await
     }
@@ -143,8 +200,8 @@ impl Replicated for Etcd {
     }
 }
 
-impl Service for Etcd {
-    const NAME: &str = "etcd";
+impl<const EQUAL_TIMEOUTS: bool> Service for Cluster<EQUAL_TIMEOUTS> {
+    const NAME: &str = if EQUAL_TIMEOUTS { "etcd, equal timeouts" } else { "etcd" };
     type Connection = Channel;
     type Worker = Worker;
 

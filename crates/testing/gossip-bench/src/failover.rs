@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use crate::etcd::Etcd;
+use crate::etcd::{Etcd, EtcdWithEqualTimeouts};
 use crate::gossip::Gossip;
 use crate::load::{Cycle, Step};
 use crate::services::Service;
@@ -31,6 +31,7 @@ pub(crate) async fn print(times: usize, with_etcd: bool) -> Result<()> {
     quiet::<Gossip<true>>(times).await?;
     if with_etcd && Etcd::is_installed() {
         quiet::<Etcd>(times).await?;
+        quiet::<EtcdWithEqualTimeouts>(times).await?;
     }
     println!("After kill -9, while {CLIENTS} clients on one thread reconnect, milliseconds (median, worst)");
     let (_, hard_limit) = getrlimit(Resource::RLIMIT_NOFILE)?;

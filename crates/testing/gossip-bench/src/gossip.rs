@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::load::{Cycle, Step};
 use crate::network::{Network, peer_addresses};
-use crate::processes::{Server, sibling};
+use crate::processes::{Server, program_under_test};
 use crate::services::{NODES, Replicated, Service};
 
 pub(crate) const RUN: &str = "bench";
@@ -69,7 +69,7 @@ impl<const TLS: bool> Gossip<TLS> {
         let temporary = tempfile::tempdir()?;
         let folder = setup.folder.as_deref().unwrap_or(temporary.path());
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-        let program = setup.program.clone().map_or_else(|| sibling("gossip-worker"), Ok)?;
+        let program = setup.program.clone().map_or_else(|| program_under_test("gossip-worker"), Ok)?;
         let tls = TLS.then(|| Self::create_certificates(folder)).transpose()?;
         let mut addresses = gossip_programs::free_addresses(if setup.metrics { 2 * setup.nodes } else { setup.nodes });
         let metrics_addresses = addresses.split_off(setup.nodes);
@@ -119,7 +119,8 @@ impl<const TLS: bool> Gossip<TLS> {
     /// Creates certificates for the nodes and the load generator.
     fn create_certificates(folder: &Path) -> Result<Tls> {
         for args in [&["init"][..], &["node", "n1", "n2", "n3"], &["client", "operator"]] {
-            let output = Command::new(sibling("gossipctl")?).arg("certs").args(args).current_dir(folder).output()?;
+            let output =
+                Command::new(program_under_test("gossipctl")?).arg("certs").args(args).current_dir(folder).output()?;
             ensure!(output.status.success(), "cannot create certificates: {}", String::from_utf8_lossy(&output.stderr));
         }
         let own = (folder.join("operator.crt"), folder.join("operator.key"));

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use crate::gossip::Gossip;
-use crate::processes::{on_path, sibling};
+use crate::processes::{on_path, program_under_test};
 use crate::services::Service;
 
 /// The number of commands that run at once.
@@ -98,7 +98,7 @@ impl Job {
 
     /// Times the job with this many `gossipctl work` processes, which share [`CONCURRENCY`].
     fn on_cluster(&self, endpoints: &str, processes: usize) -> Result<Duration> {
-        let program = sibling("gossipctl")?;
+        let program = program_under_test("gossipctl")?;
         let gossipctl = || {
             let mut command = Command::new(&program);
             command.args(["--endpoints", endpoints]).current_dir(&self.folder).stdin(Stdio::null());

@@ -1,6 +1,7 @@
 //! The load generator: every worker runs lease cycles until the time is up; each step is one operation.
 
 use std::future::Future;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -68,6 +69,20 @@ pub(crate) async fn run<C: Cycle>(workers: Vec<C>, warm_up: Duration, measured: 
 pub(crate) fn steps(cycle: u64) -> impl Iterator<Item = Step> {
     let checkpoints = (cycle * CHECKPOINTS..(cycle + 1) * CHECKPOINTS).map(Step::Checkpoint);
     [Step::Acquire].into_iter().chain(checkpoints).chain([Step::Release])
+}
+
+/// Runs these cycles, with an average of `interval` or more for each step. Returns the number of operations.
+pub(crate) async fn run_paced(worker: &mut impl Cycle, cycles: Range<u64>, interval: Duration) -> Result<u32> {
+    let started = Instant::now();
+    let mut operations = 0;
+    for step in cycles.flat_map(steps) {
+        worker.step(step).await?;
+        operations += 1;
+        if let Some(pause) = (interval * operations).checked_sub(started.elapsed()) {
+            tokio::time::sleep(pause).await;
+        }
+    }
+    Ok(operations)
 }
 
 async fn cycles<C: Cycle>(mut worker: C, start: Instant, end: Instant) -> Result<Histogram<u64>> {

@@ -29,6 +29,7 @@ mod simulation;
 mod soak;
 mod statistics;
 mod status_page;
+mod steady;
 mod throughput;
 mod unary;
 #[cfg(feature = "peers")]
@@ -64,13 +65,16 @@ struct Options {
     /// The duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0, value_parser = parse_seconds)]
     seconds: f64,
-    /// Repetitions of each throughput, outage and restart measurement
+    /// Repetitions of each throughput, steady, outage and restart measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
-    /// Systems to compare with, in the throughput, fail-over and outage benchmarks
+    /// Systems to compare with, in the throughput, steady, fail-over and outage benchmarks
     #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_value = "tls,unary,echo,zookeeper,etcd,postgres")]
     systems: Vec<System>,
-    /// The gossip-worker binary of the last release, to compare throughput, cost, outages and restart time with
+    /// Measure the programs in this folder, such as those of `make dist` [default: the folder of this program]
+    #[arg(long, value_name = "FOLDER")]
+    programs: Option<PathBuf>,
+    /// The gossip-worker binary of the last release, to compare throughput, steady loads, cost, outages and restart time with
     #[arg(long, value_name = "FILE")]
     last_release: Option<PathBuf>,
     /// Another gossip-worker binary to compare throughput with; repeatable
@@ -79,7 +83,8 @@ struct Options {
     /// Write the counts of the cost benchmark to this file, as JSON
     #[arg(long, value_name = "FILE")]
     cost_json: Option<PathBuf>,
-    /// Keep the cost benchmark's profiles in this folder, for callgrind_annotate; those of the load end in .2
+    /// Keep the cost benchmark's profiles in this folder, for callgrind_annotate; those of lone writes end in .2, and
+    /// those of consecutive writes in .5
     #[arg(long, value_name = "FOLDER")]
     cost_profiles: Option<PathBuf>,
     /// Measure only the outages whose description contains one of these texts
@@ -141,6 +146,8 @@ enum Benchmark {
     Service,
     /// Lease cycles on three real nodes, against ZooKeeper, etcd and PostgreSQL
     Throughput,
+    /// CPU and disk use when idle, at 100 writes a second and with 10,000 held leases, against etcd
+    Steady,
     /// Instructions and system calls of one commit; exits with 1 if they are 5 % above --last-release, and with 2 if it cannot count
     Cost,
     /// The time without a leader, against etcd
@@ -182,6 +189,9 @@ fn main() -> ExitCode {
 fn measure_all(options: &Options) -> Result<ExitCode> {
     if options.load_backup {
         return scale::load_backup().map(|()| ExitCode::SUCCESS);
+    }
+    if let Some(folder) = &options.programs {
+        processes::PROGRAMS.get_or_init(|| folder.clone());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(address) = options.serve_echo {
@@ -236,6 +246,9 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
     }
     if wanted(Benchmark::Service) || wanted(Benchmark::Failover) {
         failover::print(options.failovers, systems.contains(&System::Etcd)).await?;
+    }
+    if wanted(Benchmark::Steady) {
+        steady::print(options.rounds, options.last_release.as_deref(), systems.contains(&System::Etcd)).await?;
     }
     if wanted(Benchmark::Outages) {
         outages::print(

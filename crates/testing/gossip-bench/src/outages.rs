@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout_at};
 
-use crate::etcd::Etcd;
+use crate::etcd::{Etcd, EtcdWithEqualTimeouts};
 use crate::gossip::Gossip;
 use crate::link::Speed;
 use crate::load::{Cycle, Step};
@@ -90,6 +90,7 @@ pub(crate) async fn print(filters: &[String], rounds: u64, last_release: Option<
         }
         if with_etcd && on_path("etcd").is_some() {
             line += &worst::<Etcd>(rounds, None, target, fault).await?;
+            line += &worst::<EtcdWithEqualTimeouts>(rounds, None, target, fault).await?;
         }
         println!("{line}");
     }

@@ -3,8 +3,9 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
@@ -86,6 +87,14 @@ impl Server {
         mib(self.child.id(), name)
     }
 
+    /// The bytes that Linux has counted as written to storage.
+    pub(crate) fn written_bytes(&self) -> Result<u64> {
+        let path = format!("/proc/{}/io", self.child.id());
+        let counts = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+        let bytes = counts.lines().find_map(|line| line.strip_prefix("write_bytes: "));
+        Ok(bytes.context("unknown format of /proc/PID/io")?.parse()?)
+    }
+
     /// The user and system CPU time so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         let path = format!("/proc/{}/stat", self.child.id());
@@ -111,8 +120,16 @@ pub(crate) fn mib(pid: u32, name: &str) -> Result<u64> {
     Ok(kib.with_context(|| format!("/proc/PID/status has no {name} field"))?.parse::<u64>()? >> 10)
 }
 
-/// Finds the program `name` in this program's directory.
-pub(crate) fn sibling(name: &str) -> Result<PathBuf> {
+/// The folder of the programs under test, if it is not that of this program.
+pub(crate) static PROGRAMS: OnceLock<PathBuf> = OnceLock::new();
+
+/// Finds the program under test with this name.
+pub(crate) fn program_under_test(name: &str) -> Result<PathBuf> {
+    if let Some(folder) = PROGRAMS.get() {
+        let path = std::path::absolute(folder.join(name))?;
+        ensure!(path.is_file(), "--programs: {} does not exist", path.display());
+        return Ok(path);
+    }
     let path = std::env::current_exe()?.with_file_name(name);
     path.exists().then_some(path).with_context(|| format!("{name} is not built: run `make build` first"))
 }

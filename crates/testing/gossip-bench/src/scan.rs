@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use self::inputs::Generator;
 use self::measure::{Expected, Scanner};
-use crate::processes::sibling;
+use crate::processes::program_under_test;
 
 const FORMATS: [&str; 7] = ["text", "json", "jsonl", "sarif", "html", "sqlite", "postgres"];
 const EDITS: usize = 1_000;
@@ -46,7 +46,7 @@ enum Benchmark {
 
 /// Prints one table for each benchmark. `rules` applies to the scan of files.
 pub(crate) fn print(corpus: Option<&Path>, rules: Option<&Path>, options: &ScanOptions) -> Result<()> {
-    let program = sibling("gossip-scan")?;
+    let program = program_under_test("gossip-scan")?;
     let ours = |arguments: &[&str]| Scanner::ours("gossip-scan", &program, arguments);
     let history = [ours(&["--history"]), Scanner::gitleaks("gitleaks", &["git"]), Scanner::kingfisher(&[])];
     for benchmark in &options.scans {

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::http::get;
-use crate::processes::{Server, sibling};
+use crate::processes::{Server, program_under_test};
 
 const RUN: &str = "bench";
 const PATHS: [&str; 2] = ["/", "/run/default/bench"];
@@ -27,7 +27,7 @@ pub(crate) async fn print(shards: usize, time: Duration) -> Result<()> {
     let addresses = gossip_programs::free_addresses(2);
     let grpc = &addresses[0];
     let http = &addresses[1];
-    let mut command = Command::new(sibling("gossip-worker")?);
+    let mut command = Command::new(program_under_test("gossip-worker")?);
     command.args(["--id", "n1", "--listen", grpc, "--peers", &format!("n1={grpc}"), "--http-listen", http]);
     command.args(["--shards-per-tenant", "100000000", "--data"]).arg(folder.path().join("n1"));
     let _server = Server::start(command, grpc.clone(), &folder.path().join("n1.log"))?;

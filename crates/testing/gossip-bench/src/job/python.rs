@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::processes::sibling;
+use crate::processes::program_under_test;
 use crate::statistics::median;
 
 const ITEMS: usize = 100_000;
@@ -27,7 +27,7 @@ pub(super) fn print(endpoints: &str, folder: &Path) -> Result<()> {
         return Ok(());
     };
     let python = String::from_utf8(found.stdout)?;
-    let programs = sibling("gossipctl")?.with_file_name("");
+    let programs = program_under_test("gossipctl")?.with_file_name("");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&path)))?;
     let program = |source: &str| {

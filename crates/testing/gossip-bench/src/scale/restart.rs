@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::register;
 use super::workers::cycles;
 use crate::gossip::{Gossip, Setup};
-use crate::processes::sibling;
+use crate::processes::program_under_test;
 use crate::services::Service;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// `data` keeps the node's folder between invocations, because filling it takes minutes.
 pub(crate) async fn print(shards: usize, rounds: u64, last_release: Option<&Path>, data: Option<&Path>) -> Result<()> {
     let runs = shards.div_ceil(MAX_ROOTS);
-    let this_build = sibling("gossip-worker")?;
+    let this_build = program_under_test("gossip-worker")?;
     let builds = last_release.map(|program| ("the last release", program)).into_iter();
     let builds: Vec<_> = builds.chain([("this build", this_build.as_path())]).collect();
     let is_filled = data.is_some_and(|data| data.join("n1").exists());
