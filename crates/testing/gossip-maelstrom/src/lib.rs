@@ -6,7 +6,7 @@
 //! | `broadcast`, `g-set`, `g-counter`, `pn-counter` | [`gossip_core::gossip`], as metadata entries |
 //! | `lin-kv`, `txn-list-append`, `kafka` | [`gossip_core::consensus::Group`], each with its own state machine |
 //!
-//! `docs/verify/maelstrom.md` has the measured results.
+//! `docs/verify/maelstrom.md` has the bounds.
 
 pub mod cli;
 mod gossip;
