@@ -333,25 +333,24 @@ fn appended_entries_always_follow_the_previous_index() {
     answer_and_refuse_at_once(Planted::NONE);
 }
 
-/// One follower's response commits an entry, which the leader announces to the others in an empty append. If one of
-/// them then rejects an append, raft's batching would put the missing entries into that empty message.
+/// A leader sends an empty append for the heartbeat response of a follower that is behind. If that follower then
+/// rejects an append, raft's batching would put the missing entries into that empty message.
 fn answer_and_refuse_at_once(planted: Planted) {
     let mut net = Net::with_bug(3, 14, Config::default(), planted);
     let leader = net.await_leader();
-    let answers = leader % 3 + 1;
     let lacks = (leader + 1) % 3 + 1;
     net.run(SECOND);
     let Status { term, last_index: held, .. } = net.group(leader).status();
-    net.cut.extend([(leader, lacks), (answers, leader)]);
+    net.cut.insert((leader, lacks));
     for n in 1..=3 {
         net.submit(leader, n, NO_WAIT);
     }
     net.run(Duration::from_millis(30));
     net.cut.remove(&(leader, lacks));
     let index = net.group(leader).status().last_index;
-    let msg_type = MessageType::MsgAppendResponse;
-    let answer = Message { msg_type, to: leader, from: answers, term, index, ..Message::default() };
-    let refusal = Message { from: lacks, reject: true, reject_hint: held, ..answer.clone() };
+    let response = |msg_type| Message { msg_type, to: leader, from: lacks, term, ..Message::default() };
+    let answer = response(MessageType::MsgHeartbeatResponse);
+    let refusal = Message { index, reject: true, reject_hint: held, ..response(MessageType::MsgAppendResponse) };
     net.inputs(leader, [answer, refusal].map(|message| Input::Message(Box::new(message))));
     net.run(Duration::from_millis(30));
     assert_eq!(net.bad, [], "the group rejects its own messages");

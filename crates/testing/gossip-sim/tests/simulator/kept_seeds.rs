@@ -15,8 +15,8 @@ use gossip_sim::run::{Outcome, Plan, run};
 type Row = (M, Level, &'static [u64], &'static str);
 
 const KEPT: [Row; 2] = [
-    (M::EntriesJoinedUnfollowed, CommonFaults, &[120], "stopped: "),
-    (M::EntriesJoinedUnfollowed, AllFaults, &[118], "stopped: "),
+    (M::EntriesJoinedUnfollowed, CommonFaults, &[142], "stopped: "),
+    (M::EntriesJoinedUnfollowed, AllFaults, &[498], "stopped: "),
 ];
 
 /// Gossip shares the network's random choices with consensus, so a seed that was found without pushes needs them off.
@@ -84,7 +84,7 @@ mod mutants {
     /// About one normal-length seed in a hundred finds this bug at fault level 2.
     #[test]
     fn a_reused_read_context_causes_a_stale_read() {
-        for seed in [233, 309, 357] {
+        for seed in [233, 326, 357] {
             let plan = Plan::new(seed, CommonFaults, Length::Normal);
             assert_eq!(run(&plan).violation, None, "{plan}");
             let violation = run(&Plan { planted: M::ReadContextReused.into(), ..plan }).violation;
