@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
+use gossip_core::consensus::machine::Turn;
 use gossip_core::consensus::{
     BadMessage, Change, Config, Consistency, Group, Input, Lane, Member, Members, Output, Persist, Recovered, Refusal,
     RestoreError, StateMachine, Ticket, Token,
@@ -14,7 +15,8 @@ use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
 use raft::eraftpb::{Message, MessageType};
 
-/// A state machine that holds a list of numbers. Adding a negative number blocks until 0 is added.
+/// A state machine that holds a list of numbers. Adding a negative number blocks until 0 is added. Numbers below
+/// -1,000 wait in the order of their arrival, as locks do.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct List {
     pub(crate) items: Vec<(i64, u64)>,
@@ -41,6 +43,10 @@ impl StateMachine for List {
 
     fn blocked_on(&self, _: &i64, answer: &Self::Answer) -> Option<((), Stamp)> {
         answer.err().map(|stamp| ((), Stamp(stamp)))
+    }
+
+    fn turn(&self, command: &i64) -> Option<Turn<()>> {
+        (*command < -1_000).then_some(Turn { key: (), waited: Duration::ZERO, free_at: Stamp(0) })
     }
 
     fn released_by(&self, command: &i64, _: &Self::Answer, _: &mut dyn Iterator<Item = &()>) -> Vec<()> {

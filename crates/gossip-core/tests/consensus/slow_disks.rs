@@ -283,3 +283,17 @@ fn a_leader_that_needs_a_follower_with_a_hung_disk_is_replaced() {
     net.run(SECOND / 10);
     assert_eq!(net.replies[&token], Reply::Applied(Ok(2)));
 }
+
+#[test]
+fn a_waiter_keeps_its_place_although_its_first_commit_is_slow() {
+    let (mut net, leader) = Net::settled(3, 1);
+    net.slow_disks.extend([1, 2, 3].map(|node| (node, 300)));
+    // The third finds the queue of the first, while the second is still in the log.
+    for command in [-1_001, -1_002, -1_003] {
+        net.submit(leader, command, SECOND * 8);
+        net.run(SECOND / 5);
+    }
+    net.submit(leader, 0, NO_WAIT);
+    net.run(SECOND * 4);
+    assert_eq!(crate::items(&net, leader), [0, -1_001, -1_002, -1_003]);
+}
