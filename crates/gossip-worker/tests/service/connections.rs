@@ -65,6 +65,25 @@ async fn restart_a_peer_beside(clients: usize) {
 }
 
 #[tokio::test]
+async fn a_follower_at_its_connection_limit_sends_clients_to_the_leader() {
+    let cluster = Cluster::with_files(3, 150).await;
+    let follower = &cluster.nodes[(cluster.leader().await + 1) % 3];
+    let mut callers = JoinSet::new();
+    for _ in 0..90 {
+        callers.spawn(hold(follower.address.clone()));
+    }
+    until("the connection limit", async || follower.log().contains("too many connections")).await;
+    let late = gossip_client::Client::lazy(vec![follower.address.clone()], Options::default()).unwrap();
+    let op = OpId::random();
+    until("a write", async || {
+        // On a busy machine, that node may have been elected meanwhile.
+        let leads = cluster.nodes[cluster.leader().await].address == follower.address;
+        leads || late.create_run(op, "late", Vec::new()).await.is_ok()
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn calls_cancelled_while_a_node_is_paused_do_not_close_the_connection() {
     let cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
