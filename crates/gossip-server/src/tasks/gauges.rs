@@ -33,8 +33,7 @@ pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn()
 }
 
 fn set(page: &StatusPage) {
-    let StatusPage { status, totals, members, .. } = page;
-    gauge!("gossip_voters").set(members.nodes.iter().filter(|member| member.voter).count() as f64);
+    let StatusPage { status, totals, .. } = page;
     gauge!("gossip_raft_log_entries").set(status.log_entries as f64);
     gauge!("gossip_raft_log_bytes").set(status.log_bytes as f64);
     gauge!("gossip_raft_snapshot_index").set(status.snapshot as f64);
