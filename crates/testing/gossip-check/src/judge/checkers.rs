@@ -16,6 +16,13 @@ pub struct Checker {
     pub detail: String,
 }
 
+impl Checker {
+    /// Whether this checker has failed, and its detail has this id between colons, as in `entry 7: S2: …`.
+    fn reports(&self, id: &str) -> bool {
+        self.validity == Validity::False && self.detail.split(": ").any(|part| part == id)
+    }
+}
+
 impl Verdict {
     /// This crate's verdict on the responses, as an entry in the list of checkers.
     pub fn own_checker(&self) -> Option<Checker> {
@@ -44,9 +51,19 @@ impl Verdict {
         self.decide();
     }
 
-    /// Lists the checkers in the report. The overall verdict is no better than the worst checker's verdict.
+    /// Lists the checkers in the report. The overall verdict is no better than the worst checker's verdict, and a
+    /// guarantee fails if a checker reports it as violated.
     #[must_use]
     pub fn with_checkers(mut self, checkers: Vec<Checker>) -> Self {
+        let ids: Vec<&str> = self.checks.iter().map(|check| check.id.id()).chain(["L"]).collect();
+        for id in ids {
+            if let Some(checker) = checkers.iter().find(|checker| checker.reports(id))
+                && self.violations().all(|(violated, _)| violated != id)
+            {
+                let message = format!("found by the checker {}", checker.name);
+                self.add_violation(id, Violation { message, ops: Vec::new(), time: 0 });
+            }
+        }
         self.checkers.extend(checkers);
         self.decide();
         self

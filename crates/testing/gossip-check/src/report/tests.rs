@@ -230,6 +230,18 @@ fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
 }
 
 #[test]
+fn a_guarantee_fails_if_another_checker_reports_it() {
+    let fences = |validity, detail: &str| {
+        let checker = Checker { name: "contract".into(), validity, doubt: Doubt::Unexplained, detail: detail.into() };
+        let verdict = judge(&[], &Options::default()).unwrap().with_checkers(vec![checker]);
+        row(&text(&run(), &verdict, &[]), "Fences")
+    };
+    assert!(fences(Validity::False, "renew at entry 320: S2: the call succeeded").starts_with("FAIL"));
+    assert!(!fences(Validity::False, "renew of S2 at entry 320: S3: the call succeeded").starts_with("FAIL"));
+    assert!(!fences(Validity::True, "S2: 51 checks").starts_with("FAIL"));
+}
+
+#[test]
 fn durability_does_not_pass_if_a_node_failed() {
     let call = r#":process 0 :f :read-shard :time 1 :value {:shard "s" :status :active :fence 0}"#;
     let ops = read_str(&format!("{{:type :invoke {call}}}\n{{:type :ok {call}}}")).unwrap();
