@@ -51,7 +51,11 @@ impl InputArgs {
             inputs.read_schedule(path).with_context(|| format!("--schedule {}", path.display()))?;
         }
         if let Some(mutant) = &inputs.mutant {
-            ensure!(Planted::named(mutant).is_some(), "--mutant {mutant}: the nodes have no such planted bug");
+            ensure!(!mutant.starts_with("scan-"), "--mutant {mutant}: no scanner runs here; use `make sim`");
+            ensure!(
+                Planted::named(mutant).is_some(),
+                "--mutant {mutant}: the nodes have no such planted bug; see crates/gossip-core/src/mutants.rs"
+            );
             inputs.arguments.extend(["--mutant".into(), mutant.clone()]);
             inputs.notes.push(format!("planted bug: {mutant}"));
         }

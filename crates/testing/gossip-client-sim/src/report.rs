@@ -21,6 +21,9 @@ use crate::world::time::{Millis, nanos};
 pub(crate) const VIOLATION: u8 = 1;
 pub(crate) const UNKNOWN: u8 = 2;
 
+/// The commit of this build. The nodes must not know it, or every commit would change the packets of every seed.
+pub(crate) const COMMIT: &str = gossip_commit::checked_out!();
+
 /// The contract load's values have up to megabytes.
 const LONGEST_LINE: usize = 1_000;
 
@@ -103,7 +106,7 @@ pub(crate) fn write(outcome: &Outcome, command: &str, store: &Path) -> Result<Pa
         seed: outcome.seed,
         schedule_digest: schedule.digest(""),
         repro: command.into(),
-        build: Some(gossip_worker::build()),
+        build: Some(format!("{}, commit {COMMIT}", gossip_worker::build())),
         folder: Some(folder.path().display().to_string()),
         stored: true,
     };

@@ -116,7 +116,7 @@ impl Sweep<'_> {
         let reaches_all = self.inputs.schedule.is_none() && self.inputs.nodes != Some(1);
         let is_required = |event: &str| reaches_all || event.starts_with("faults");
         if let Some((event, _)) = coverage.iter().find(|(event, count)| **count == 0 && is_required(event)) {
-            stdout::line(format_args!("UNKNOWN {seeds} had no {event}"));
+            stdout::line(format_args!("UNKNOWN {seeds} had no event `{event}`; run more seeds"));
             return UNKNOWN;
         }
         stdout::line(format_args!("no violation in {seeds}"));
