@@ -43,7 +43,7 @@ pub(crate) async fn print(times: usize, with_etcd: bool) -> Result<()> {
 fn row(name: &str, label: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     if let Some(worst) = times.last() {
-        println!("  {name:18} {label:18} {:6} {:6}", times[times.len() / 2].as_millis(), worst.as_millis());
+        println!("  {name:20} {label:18} {:6} {:6}", times[times.len() / 2].as_millis(), worst.as_millis());
     }
 }
 

@@ -7,9 +7,10 @@ mod workers;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use gossip_client::{Client, Consistency, ShardStatus};
+use gossip_client::{Amounts, Client, Consistency, ShardStatus};
 use gossip_core::consensus::Config;
 use gossip_core::coordination::limits::{MAX_CHILDREN, MAX_ROOTS};
+use gossip_core::level::Level;
 use nix::sys::signal::Signal;
 use tokio::time::sleep;
 
@@ -105,8 +106,22 @@ async fn rest(time: Duration) -> Result<()> {
     Ok(())
 }
 
+/// The default quota depends on the free disk space, and is often too low for a million shards.
+async fn raise_byte_quota(client: &Client) -> Result<()> {
+    const QUOTA: u64 = 1 << 40;
+    // A new cluster raises its level at once. If it stays lower, its build has no byte quotas.
+    for _ in 0..100 {
+        if client.status().await?.level >= Level::QUOTAS_AND_POOLS.0 {
+            return Ok(client.set_quotas(client.op_id(), None, Amounts::default(), Some(QUOTA)).await?);
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
 /// Registers `all` runs and keeps the last `kept`, so that both states are measured with the same number of calls.
 async fn register(client: &Client, kept: usize, all: usize) -> Result<Times> {
+    raise_byte_quota(client).await?;
     let mut times = Times::default();
     for number in (0..all).rev() {
         let run = format!("r{number}");
