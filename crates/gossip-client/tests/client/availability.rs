@@ -151,20 +151,20 @@ async fn a_watch_and_a_queued_call_leave_a_node_that_stops_responding() {
 }
 
 #[tokio::test]
-async fn a_watch_of_a_quiet_run_survives_restarts_that_are_hours_apart() {
+async fn a_watch_of_a_quiet_run_survives_restarts_that_are_further_apart_than_its_deadline() {
     const RESTARTS: usize = 4;
-    let stopping = Reply::Refuse(ErrorDetail { retry_after: Some(HOUR), ..ErrorDetail::new("STOPPING", "test") });
-    let node = Node::start(vec![stopping; RESTARTS]).await;
-    let mut balancer = Balancer::to(&node.address).await;
-    let watch = tokio::spawn(changes(client(&[&balancer.address], LONG)));
-    for restart in 1..=RESTARTS {
-        // The client opens a new connection when it starts to wait for the retry delay.
-        let reconnected = balancer.connections.wait_for(|connections| *connections > restart);
-        timeout(LONG, reconnected).await.expect("the watch has ended").unwrap();
+    let stopping = ErrorDetail { retry_after: Some(2 * LONG), ..ErrorDetail::new("STOPPING", "test") };
+    let node = Node::start(vec![Reply::Refuse(stopping); RESTARTS]).await;
+    let watch = tokio::spawn(changes(client(&[&node.address], LONG)));
+    let started = time::Instant::now();
+    while !watch.is_finished() {
+        assert!(started.elapsed() < HOUR, "the watch hangs");
+        // The node runs between these steps. One large step could end the deadline of a request that is under way.
         time::pause();
-        time::advance(HOUR).await;
+        time::advance(Duration::from_millis(20)).await;
         time::resume();
     }
+    assert!(started.elapsed() > 2 * LONG);
     assert_eq!(watch.await.unwrap(), [1, 2, 3]);
 }
 
