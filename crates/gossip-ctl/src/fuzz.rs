@@ -8,6 +8,7 @@ use gossip_common::job::Job;
 use crate::job::blocks::Block;
 use crate::job::list;
 use crate::job::sequence::Sequence;
+pub use crate::results::fuzz::results;
 
 /// A list's items, each followed by a NUL.
 pub fn list(path: &Path) -> Option<Vec<u8>> {

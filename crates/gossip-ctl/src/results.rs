@@ -3,6 +3,8 @@
 mod arrays;
 mod description;
 mod file;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod select;
 mod stored;
 

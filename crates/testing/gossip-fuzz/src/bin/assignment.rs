@@ -37,6 +37,10 @@ fn seeds() -> Vec<Vec<u8>> {
         ("secret.yaml", "apiVersion: v1\nkind: Secret\nstringData:\n  key: $\n"),
         ("users.csv", "user,password\nme,\"$\"\n"),
         ("users.sql", "CREATE USER me IDENTIFIED BY '$';\nINSERT INTO users (name, password) VALUES ('me', '$');\n"),
+        ("list.json", "{\"api_keys\": [\n  \"$\", /* old */\n  \"$\" // new\n]}\n"),
+        ("list.yaml", "tokens:\n  # old\n  - $\n  - '$'\nsecret: >-\n  $$$\n  $\npassword:\n  $\nkeys: [$, $]\n"),
+        ("List.java", "var passwords = List.of(\"$\", read(1, 2), \"$\");\nString[] tokens = new String[] {\"$\"};\n"),
+        ("list.py", "SECRET = (  # wrapped\n    '$'\n    '$'\n)\nTOKEN = \\\n    '$'\n"),
         ("password.txt", "$\nthe password is $\n"),
     ];
     // The last line is a finding whatever the model makes of the others.
