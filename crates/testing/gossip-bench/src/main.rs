@@ -74,7 +74,8 @@ struct Options {
     /// Measure the programs in this folder, such as those of `make dist` [default: the folder of this program]
     #[arg(long, value_name = "FOLDER")]
     programs: Option<PathBuf>,
-    /// The gossip-worker binary of the last release, to compare throughput, steady loads, cost, outages and restart time with
+    /// The gossip-worker binary of the last release, to compare throughput, steady loads, cost, outages and restart
+    /// time with
     #[arg(long, value_name = "FILE")]
     last_release: Option<PathBuf>,
     /// Another gossip-worker binary to compare throughput with; repeatable
