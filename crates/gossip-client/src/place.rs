@@ -34,7 +34,7 @@ pub struct LogPlace {
 /// let (released, place) = with_place(client.release(client.op_id(), "crawl", &lease)).await;
 /// released?;
 /// if let Some(place) = place {
-///     // Any node may answer this, without contacting the leader.
+///     // Any node may answer this, once it has applied that entry.
 ///     client.at_least(place.index).get_run("crawl", Consistency::Stale).await?;
 /// }
 /// # Ok(())

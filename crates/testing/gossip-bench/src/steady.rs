@@ -1,4 +1,4 @@
-//! What a cluster consumes far below saturation: when idle, at a low rate of writes, and while leases are held.
+//! CPU and disk usage of a lightly loaded cluster: idle, at a low write rate, and with held leases.
 
 mod holders;
 
