@@ -10,17 +10,23 @@ use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::{Either, select};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::bandwidth::Bandwidth;
 use self::pump::{DataLoss, Ended, pump, swallow};
+
+/// Runs all links, and nothing else. One busy task can delay all I/O of its runtime, and the nodes would take that for a
+/// partition.
+static RUNTIME: LazyLock<io::Result<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(2).thread_name("links").enable_all().build());
 
 /// The fault in one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -114,13 +120,15 @@ impl Link {
     /// Listens on a free loopback port for connections to `target`.
     ///
     /// # Errors
-    /// No port can be bound.
+    /// No port can be bound, or the runtime cannot start.
     pub async fn open(target: SocketAddr) -> io::Result<Link> {
-        let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await?;
+        let runtime = RUNTIME.as_ref().map_err(io::Error::other)?;
+        // A socket belongs to the runtime that opens it.
+        let listener = runtime.spawn(TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0))).await??;
         let address = listener.local_addr()?;
         let (rule, _) = watch::channel(Rule::default());
         let shared = Arc::<Shared>::default();
-        let accepting = tokio::spawn(accept(listener, target, rule.clone(), Arc::clone(&shared)));
+        let accepting = runtime.spawn(accept(listener, target, rule.clone(), Arc::clone(&shared)));
         Ok(Link { address, rule, shared, accepting })
     }
 

@@ -95,7 +95,7 @@ fn of_node(samples: &Samples<'_>, peers: usize, clients: usize) -> Result<Vec<St
 
 /// The sum of a metric over its labels. A gauge that has fallen below zero has lost count, so its sign is ignored.
 fn total(sample: &str, name: &str) -> Result<f64> {
-    let lines = sample.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
+    let lines = sample.lines().filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{'])));
     let values = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).filter(|value| !value.is_nan());
     values.map(f64::abs).reduce(|sum, value| sum + value).with_context(|| format!("{name} is missing"))
 }

@@ -37,6 +37,15 @@ async fn is_silent(stream: &mut TcpStream) -> bool {
     tokio::time::timeout(Duration::from_millis(150), stream.read_u8()).await.is_err()
 }
 
+/// The value of a counter, once the link's threads have raised it.
+async fn counted(counter: &AtomicU64) -> u64 {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while counter.load(Ordering::Relaxed) == 0 && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    counter.load(Ordering::Relaxed)
+}
+
 #[tokio::test]
 async fn a_healthy_link_passes_everything_in_order() {
     let (link, mut stream) = link_and_stream().await;
@@ -51,13 +60,28 @@ async fn a_healthy_link_passes_everything_in_order() {
 }
 
 #[tokio::test]
+async fn a_link_forwards_while_its_owners_runtime_is_blocked() {
+    use std::io::{Read, Write};
+
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let link = Link::open(server.local_addr().unwrap()).await.unwrap();
+    std::thread::spawn(move || server.accept().unwrap().0.write_all(b"heartbeat").unwrap());
+
+    let mut stream = std::net::TcpStream::connect(link.address()).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    let mut received = String::new();
+    stream.read_to_string(&mut received).unwrap();
+    assert_eq!(received, "heartbeat");
+}
+
+#[tokio::test]
 async fn dropped_bytes_are_counted_and_the_connection_is_reset_after_healing() {
     let (link, mut stream) = link_and_stream().await;
     round_trip(&mut stream, b"before").await.unwrap();
     link.set(Rule::both(LinkState::Drop));
     stream.write_all(b"lost").await.unwrap();
     assert!(is_silent(&mut stream).await);
-    assert_eq!(link.counters().dropped.load(Ordering::Relaxed), 4);
+    assert_eq!(counted(&link.counters().dropped).await, 4);
     link.set(Rule::default());
     assert!(round_trip(&mut stream, b"after").await.is_err(), "a stream that lost bytes must be reset");
     let mut fresh = TcpStream::connect(link.address()).await.unwrap();
@@ -69,7 +93,7 @@ async fn an_idle_connection_survives_a_partition() {
     let (link, mut stream) = link_and_stream().await;
     round_trip(&mut stream, b"before").await.unwrap();
     link.set(Rule::both(LinkState::Drop));
-    tokio::task::yield_now().await;
+    assert!(is_silent(&mut stream).await);
     link.set(Rule::default());
     round_trip(&mut stream, b"after").await.unwrap();
 }
@@ -81,8 +105,8 @@ async fn one_way_loss_lets_the_other_way_pass() {
     stream.write_all(b"x").await.unwrap();
     assert!(is_silent(&mut stream).await);
     // The request arrived, and its response was dropped.
-    assert_eq!(link.counters().passed.load(Ordering::Relaxed), 1);
-    assert_eq!(link.counters().dropped.load(Ordering::Relaxed), 1);
+    assert_eq!(counted(&link.counters().passed).await, 1);
+    assert_eq!(counted(&link.counters().dropped).await, 1);
 }
 
 #[tokio::test]
@@ -92,7 +116,7 @@ async fn new_connections_hang_while_the_forward_direction_is_cut() {
     let mut stream = TcpStream::connect(link.address()).await.unwrap();
     stream.write_all(b"hello").await.unwrap();
     assert!(is_silent(&mut stream).await);
-    assert_eq!(link.counters().hung.load(Ordering::Relaxed), 1);
+    assert_eq!(counted(&link.counters().hung).await, 1);
 }
 
 #[tokio::test]

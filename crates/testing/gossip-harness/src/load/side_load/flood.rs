@@ -100,7 +100,7 @@ impl Flood {
         let mut tasks = JoinSet::new();
         tasks.spawn(until_over(over.clone(), tenant.clone().hold(duration)));
         let (flooder, endpoints, tls, over) = (tenant.clone(), endpoints.to_vec(), tls.cloned(), over.clone());
-        // On a shared runtime, thousands of callers would delay the workload and the proxies, which would look like an outage.
+        // On a shared runtime, thousands of callers would delay the workload, which would look like an outage.
         tasks.spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(until_over(over, flooder.flood(endpoints, tls, callers)))
