@@ -21,16 +21,18 @@
          :error [:lost message]))
 
 (defn- invoke-twice
-  "Sends a request twice at once, and returns the first one's completion. A
-  mutation has failed only if both copies have."
+  "Sends a request twice at once. A mutation has failed only if both copies have,
+  so this returns the second one's completion if only the first has failed."
   [op invoke]
-  (let [copy       (future (invoke))
-        completion (assoc (invoke) :duplicated? true)]
-    (if (and (not= :fail (:type @copy))
-             (= :fail (:type completion))
-             (api/mutations (:f op)))
-      (-> completion (assoc :type :info) (dissoc :log))
-      completion)))
+  (let [pending  (future (invoke))
+        original (invoke)
+        copy     @pending
+        decisive (if (and (api/mutations (:f op))
+                          (= :fail (:type original))
+                          (not= :fail (:type copy)))
+                   copy
+                   original)]
+    (assoc decisive :duplicated? true)))
 
 (defn invoke-with-fault
   [fault op invoke]

@@ -22,5 +22,16 @@
     [:ok 1]   [[:delay-answers 1] :renew :ok]
     [:ok 2]   [:duplicate :renew :ok :fail]
     [:fail 2] [:duplicate :renew :fail :fail]
-    [:info 2] [:duplicate :renew :fail :ok]
+    [:ok 2]   [:duplicate :renew :fail :ok]
     [:info 2] [:duplicate :renew :fail :info]))
+
+(deftest a-duplicated-request-is-recorded-with-one-whole-response
+  (let [caller    (Thread/currentThread)
+        rejection {:type :fail, :error [:lease-held "leased"], :log {:index 7}}]
+    (are [copy] (= (assoc copy :duplicated? true)
+                   (client/invoke-with-fault
+                     :duplicate
+                     {:f :acquire}
+                     #(if (= caller (Thread/currentThread)) rejection copy)))
+      {:type :ok, :value {:fence 2}, :log {:index 8}}
+      {:type :info, :error [:transport "timed out"]})))
