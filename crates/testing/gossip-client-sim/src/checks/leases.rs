@@ -113,5 +113,8 @@ fn end_of(lease: &LeaseRef, grant: &Entry, evidence: &Evidence) -> Millis {
     }
     // The lease clock stops during outages, so count from its last reading before the deadline.
     let last = evidence.log.entries.values().take_while(|entry| entry.stamp.0 < deadline).last().unwrap_or(grant);
-    end.min(last.at + deadline.saturating_sub(last.stamp.0))
+    end = end.min(last.at + deadline.saturating_sub(last.stamp.0));
+    // That entry may have been applied long after it was stamped. The next one proves that the deadline has passed.
+    let next = evidence.log.entries.values().find(|entry| entry.stamp.0 >= deadline);
+    next.map_or(end, |next| end.min(next.at))
 }
