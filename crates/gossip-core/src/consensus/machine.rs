@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::ids::Stamp;
+use crate::ids::{OpId, Stamp};
 use crate::level::Level;
 
 /// A deterministic state machine. Its commands are kept in the log with `postcard`.
@@ -44,6 +44,16 @@ pub trait StateMachine: Debug {
     /// If the command is only blocked temporarily, returns the resource to wait for and the latest time to retry.
     /// `None` if the result is final.
     fn blocked_on(&self, command: &Self::Command, answer: &Self::Answer) -> Option<(Self::WaitKey, Stamp)>;
+
+    /// The id that all attempts of this command share, if it has one.
+    fn op_id(_: &Self::Command) -> Option<OpId> {
+        None
+    }
+
+    /// Whether another attempt of this command has taken effect, so that this one has nothing to wait for.
+    fn has_taken_effect(&self, _: &Self::Command) -> bool {
+        false
+    }
 
     /// `Some` if the command must not overtake the commands that already wait for its resource.
     fn turn(&self, _: &Self::Command) -> Option<Turn<Self::WaitKey>> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::api::{Decided, Token};
 use super::machine::StateMachine;
-use crate::ids::Stamp;
+use crate::ids::{OpId, Stamp};
 use crate::time::Time;
 
 /// A queued command.
@@ -45,6 +45,7 @@ pub(super) struct Waiters<M: StateMachine> {
     /// Each waiter's queue and position.
     places: BTreeMap<Token, (M::WaitKey, i64)>,
     deadlines: BTreeSet<(Time, Token)>,
+    op_ids: BTreeSet<(OpId, Token)>,
     /// The next retry of each queue, until it moves to `due`.
     retries: BTreeSet<(Stamp, M::WaitKey)>,
     /// The retries whose time has come. They are made in key order.
@@ -57,6 +58,7 @@ impl<M: StateMachine> Default for Waiters<M> {
             queues: BTreeMap::new(),
             places: BTreeMap::new(),
             deadlines: BTreeSet::new(),
+            op_ids: BTreeSet::new(),
             retries: BTreeSet::new(),
             due: BTreeMap::new(),
         }
@@ -144,11 +146,27 @@ impl<M: StateMachine> Waiters<M> {
         tokens.into_iter().filter_map(|token| self.cancel(token)).collect()
     }
 
+    /// Removes the waiters with this op id whose command has taken effect through another attempt.
+    pub(super) fn take_decided(&mut self, op_id: OpId, machine: &M) -> Vec<Waiter<M>> {
+        let attempts = self.op_ids.range((op_id, Token(0))..=(op_id, Token(u64::MAX)));
+        let is_decided = |token: &Token| self.command(*token).is_some_and(|command| machine.has_taken_effect(command));
+        let tokens: Vec<Token> = attempts.map(|(_, token)| *token).filter(is_decided).collect();
+        tokens.into_iter().filter_map(|token| self.cancel(token)).collect()
+    }
+
+    fn command(&self, token: Token) -> Option<&M::Command> {
+        let (key, position) = self.places.get(&token)?;
+        Some(&self.queues.get(key)?.waiting.get(position)?.command)
+    }
+
     /// Removes the waiter with this token.
     pub(super) fn cancel(&mut self, token: Token) -> Option<Waiter<M>> {
         let (key, position) = self.places.remove(&token)?;
         let waiter = self.update(&key, |queue| queue.waiting.remove(&position))??;
         self.deadlines.remove(&(waiter.until, token));
+        if let Some(op_id) = M::op_id(&waiter.command) {
+            self.op_ids.remove(&(op_id, token));
+        }
         Some(*waiter)
     }
 
@@ -162,6 +180,7 @@ impl<M: StateMachine> Waiters<M> {
     fn insert(&mut self, key: M::WaitKey, waiter: Waiter<M>, prepare: impl FnOnce(&mut Queue<M>) -> i64) {
         let token = waiter.token;
         self.deadlines.insert((waiter.until, token));
+        self.op_ids.extend(M::op_id(&waiter.command).map(|op_id| (op_id, token)));
         self.queues.entry(key.clone()).or_insert(Queue { waiting: BTreeMap::new(), in_log: false, wake: Stamp(0) });
         let position = self.update(&key, |queue| {
             let end = prepare(queue);

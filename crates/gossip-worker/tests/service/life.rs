@@ -143,6 +143,33 @@ async fn a_watch_on_a_partitioned_node_ends() {
     assert!(watch.next().await.unwrap().is_ok());
 }
 
+#[tokio::test]
+async fn a_queued_retry_gets_the_grant_of_its_first_attempt_although_others_wait_before_it() {
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.settled().await;
+    cluster.prepare(1).await;
+    let client = cluster.client_with_long_attempts();
+    let long = 4 * TEST_TIMEOUT;
+    let held = client.claim(OpId::random(), RUN, "holder", long, NOW).await.unwrap();
+    let repeated = OpId::random();
+    let mut calls = Vec::new();
+    for (op, worker) in [(repeated, "repeating"), (OpId::random(), "other"), (repeated, "repeating")] {
+        let caller = client.clone();
+        calls.push(tokio::spawn(async move { caller.claim(op, RUN, worker, long, long).await.unwrap() }));
+        let is_queued = async || client.status().await.unwrap().waiters == calls.len() as u64;
+        crate::kit::until("a queued request", is_queued).await;
+    }
+    let [first, other, retry] = <[_; 3]>::try_from(calls).unwrap();
+
+    client.release(OpId::random(), RUN, &held.lease).await.unwrap();
+    let granted = first.await.unwrap().lease;
+    let replayed = tokio::time::timeout(TEST_TIMEOUT, retry).await.expect("the retry is still queued");
+    assert_eq!(replayed.unwrap().lease, granted);
+
+    client.release(OpId::random(), RUN, &granted).await.unwrap();
+    assert_eq!(other.await.unwrap().lease.fence, granted.fence + 1);
+}
+
 /// The leader queues the claim, so waiting adds no log entries.
 #[tokio::test]
 async fn a_claim_waits_until_a_shard_is_released() {

@@ -279,6 +279,14 @@ impl StateMachine for CheckedStateMachine {
         self.state.blocked_on(command, answer)
     }
 
+    fn op_id(command: &Command) -> Option<OpId> {
+        State::op_id(command)
+    }
+
+    fn has_taken_effect(&self, command: &Command) -> bool {
+        self.state.has_taken_effect(command)
+    }
+
     fn released_by(
         &self,
         command: &Command,
