@@ -25,8 +25,9 @@ use super::wire::{Body, Caller, Code, ErrorReply};
 
 /// How long a command waits for a leader. It is below the shortest timeout of a Maelstrom client, one second.
 const LEADER_WAIT: Duration = Duration::from_millis(700);
-/// The timeout for the response to a forwarded command.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for the response to a forwarded command. With [`LEADER_WAIT`], it must stay well below the 5 s after
+/// which Maelstrom closes a client. After a response to a closed client, Maelstrom no longer reads that node's output.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A parsed client request.
 #[derive(Debug)]

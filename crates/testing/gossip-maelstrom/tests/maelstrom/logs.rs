@@ -314,3 +314,17 @@ fn logs_cost_less_than_one_message_per_operation_on_two_nodes() {
         assert!(messages <= most, "{nodes} nodes: {messages} messages per operation");
     }
 }
+
+#[test]
+fn an_isolated_node_responds_well_before_maelstrom_closes_the_client() {
+    let send = json!({ "type": "send", "key": "k", "msg": 1 });
+    for node in 0..3 {
+        let mut net = settled(3, 1, &send);
+        assert_eq!(net.call(node, send.clone()).unwrap()["type"], "send_ok");
+
+        net.split(&[node]);
+        let id = net.request(node, send.clone());
+        net.run(4 * SECOND);
+        assert_eq!(net.replies[&id].1["type"], "error", "node {node}");
+    }
+}
