@@ -23,8 +23,10 @@ use tokio::task::{JoinHandle, JoinSet};
 use self::bandwidth::Bandwidth;
 use self::pump::{DataLoss, Ended, pump, swallow};
 
-/// Runs all links, and nothing else. One busy task can delay all I/O of its runtime, and the nodes would take that for a
-/// partition.
+/// Runs all links, and nothing else.
+///
+/// One busy task can delay all I/O of its runtime. The nodes cannot distinguish that delay
+/// from a partition.
 static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(2).thread_name("links").enable_all().build());
 
