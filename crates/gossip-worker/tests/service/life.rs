@@ -163,7 +163,8 @@ async fn a_queued_retry_gets_the_grant_of_its_first_attempt_although_others_wait
 
     client.release(OpId::random(), RUN, &held.lease).await.unwrap();
     let granted = first.await.unwrap().lease;
-    let replayed = tokio::time::timeout(TEST_TIMEOUT, retry).await.expect("the retry is still queued");
+    // After a longer time, the client would get the grant by repeating the request.
+    let replayed = tokio::time::timeout(TEST_TIMEOUT / 6, retry).await.expect("the retry is still queued");
     assert_eq!(replayed.unwrap().lease, granted);
 
     client.release(OpId::random(), RUN, &granted).await.unwrap();
