@@ -10,6 +10,7 @@ mod jepsen;
 mod local;
 mod maelstrom;
 mod mutants;
+mod progress;
 mod record;
 mod released;
 mod simulation;

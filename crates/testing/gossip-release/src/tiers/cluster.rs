@@ -26,7 +26,8 @@ pub(super) fn run_plan<W: Send>(
     record.facts.0.extend(digests.clone());
 
     let steps = runs.into_iter().map(|run| (format!("{}-{}", tier.name(), run.key().join("-")), run)).collect();
-    record.steps_on(workers, steps, |worker, run| {
+    let length = |run: &Run| run.seconds;
+    record.steps_on(workers, steps, length, |worker, run| {
         let started = Instant::now();
         let row = match &built {
             Err(error) if run.is_upgrade() => Row::unknown(tier, &run.workload, format!("{error:#}")),

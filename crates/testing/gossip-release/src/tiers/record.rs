@@ -2,12 +2,13 @@
 //! and can be resumed.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Result;
 use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
+use super::progress::Progress;
 use crate::comparison;
 use crate::environment::{self, Facts};
 use crate::pool::{self, Next};
@@ -111,25 +112,27 @@ impl<'a> Record<'a> {
         mut steps: Vec<(String, T)>,
         run: impl Fn(&mut Self, T) -> Result<()>,
     ) -> Result<()> {
-        let mut progress = self.remove_finished(&mut steps);
+        let mut progress = self.remove_finished(&mut steps, |_| 1);
         for (name, step) in steps {
             self.step(&name, |record| run(record, step))?;
             if self.stop_reason().is_some() {
                 break;
             }
-            progress.advance();
+            progress.advance(&name);
         }
         Ok(())
     }
 
     /// Like [`Record::steps`], for steps that each give one row. They run concurrently, one on each worker.
+    /// `length` is a step's planned duration, in any unit.
     pub(super) fn steps_on<W: Send, T: Send>(
         &mut self,
         workers: &mut [W],
         mut steps: Vec<(String, T)>,
+        length: fn(&T) -> u64,
         run: impl Fn(&mut W, T) -> Row + Sync,
     ) -> Result<()> {
-        let mut progress = self.remove_finished(&mut steps);
+        let mut progress = self.remove_finished(&mut steps, length);
         let finish = |(name, row): (String, Row)| {
             let [what, nemesis, nodes, seed, verdict, seconds, ..] = row.cells();
             let note = row.note.clone();
@@ -138,16 +141,16 @@ impl<'a> Record<'a> {
             stdout::line(format_args!(
                 "{verdict:8} {what:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {note}"
             ));
-            progress.advance();
+            progress.advance(&name);
             Ok(if self.stop_reason().is_some() { Next::Stop } else { Next::Continue })
         };
         pool::run(workers, steps, |worker, (name, step)| (name, run(worker, step)), finish)
     }
 
-    fn remove_finished<T>(&self, steps: &mut Vec<(String, T)>) -> Progress {
+    fn remove_finished<T>(&self, steps: &mut Vec<(String, T)>, length: fn(&T) -> u64) -> Progress {
         let total = steps.len();
         steps.retain(|(name, _)| !self.has_finished(name));
-        Progress { started: Instant::now(), total, left: steps.len(), done: 0 }
+        Progress::new(total, steps.iter().map(|(name, step)| (name.clone(), length(step))).collect())
     }
 
     pub(crate) fn rows(&self) -> &[Row] {
@@ -218,27 +221,6 @@ impl<'a> Record<'a> {
         process::write(&out.join(STEPS_FILE), &steps)?;
         process::write(&out.join(environment::FILE), &self.facts.to_tsv())?;
         process::write(&out.join("summary.md"), &self.summary())
-    }
-}
-
-/// Estimates the time that a tier's remaining steps need.
-struct Progress {
-    started: Instant,
-    total: usize,
-    left: usize,
-    /// The steps that have ended since `started`.
-    done: usize,
-}
-
-impl Progress {
-    fn advance(&mut self) {
-        (self.left, self.done) = (self.left - 1, self.done + 1);
-        let Progress { started, total, left, done } = *self;
-        if !process::is_interrupted() {
-            let minutes = (started.elapsed().as_secs_f64() / 60.0 * left as f64 / done as f64).ceil();
-            let time = humantime::format_duration(Duration::from_secs(minutes as u64 * 60));
-            stdout::line(format_args!("step {} of {total}; this tier needs about {time} more", total - left));
-        }
     }
 }
 
