@@ -7,7 +7,7 @@
    [clojure.string :as str]
    [gossip-rs.programs :as programs])
   (:import
-   (io.grpc TlsChannelCredentials)
+   (io.grpc.netty.shaded.io.grpc.netty GrpcSslContexts NettySslContextChannelCredentials)
    (java.io File)))
 
 (defn create!
@@ -50,12 +50,14 @@
      "GOSSIP_TLS_KEY"  "operator.key"}))
 
 (def ^:private operator-credentials
+  "All channels share one TLS context, because loading the key into it is slow."
   (memoize (fn [certs]
-             (-> (TlsChannelCredentials/newBuilder)
+             (-> (GrpcSslContexts/forClient)
                  (.trustManager (io/file certs "ca.crt"))
                  (.keyManager (io/file certs "operator.crt")
                               (io/file certs "operator.key"))
-                 (.build)))))
+                 (.build)
+                 (NettySslContextChannelCredentials/create)))))
 
 (defn client
   "The TLS options for `grpc/open-channel`."
