@@ -232,8 +232,8 @@ impl Settings {
 
     /// The command that repeats a whole tier.
     pub(crate) fn command_of(&self, tier: Tier) -> String {
-        // A finished sign-off does not run again under its own version.
-        let target = if self.purpose == Purpose::Signoff { "signoff VERSION=repeat" } else { "nightly" };
+        // A finished sign-off does not run again, so each repeat needs a new version.
+        let target = if self.purpose == Purpose::Signoff { "signoff VERSION=repeat-$(date +%s)" } else { "nightly" };
         format!("NIGHTLY_SEED={} make {target} ARGS={}", self.master_seed, tier.name())
     }
 }
