@@ -11,6 +11,8 @@ fn a_night_keeps_its_exit_code_and_is_compared_with_the_last() {
         checkout.expect(code, "GITHUB_STEP_SUMMARY=summary tools/ci nightly jepsen --workload lock --nemesis none");
     }
     assert_line(&checkout.read("summary"), "- new failure: INVALID: jepsen, lock: none *");
+    checkout.expect(254, "GITHUB_STEP_SUMMARY=refused tools/ci nightly no-such-tier");
+    checkout.expect(0, "test ! -s refused");
 }
 
 #[test]
@@ -23,9 +25,21 @@ fn only_the_archive_of_a_valid_sign_off_is_published() {
                    GITHUB_SERVER_URL=server GITHUB_REPOSITORY=repository tools/ci publish v1";
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is not valid");
     checkout.expect(0, "sed -i '/^| verdict/s/unknown/valid/' signoff-1.md");
+    assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another version");
+    checkout.expect(0, "sed -i '/^| version of the programs/c| version of the programs | 1 |' signoff-1.md");
+    for other_package in [
+        "touch gossip-unlisted.deb SHA256SUMS",
+        "cp ../packages/gossip* . && echo untested | tee -a gossip* && sha256sum gossip* >SHA256SUMS",
+    ] {
+        checkout.expect(0, &format!("mkdir target/artifacts/second && cd $_ && {other_package}"));
+        assert_line(&checkout.expect(1, publish), "ci: the packages differ from those in SHA256SUMS");
+        checkout.expect(0, "rm -r target/artifacts/second");
+    }
     checkout.expect(0, publish);
     assert_line(&checkout.read("target/notes.md"), "*](server/repository/blob/v1/docs/verify/guarantees.md#*");
     checkout.expect(0, "echo rebuilt | tee -a target/artifacts/packages/gossip*");
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another archive");
+    checkout.commit();
+    assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another commit");
     assert_eq!(checkout.read("published").lines().count(), 1);
 }
