@@ -95,7 +95,7 @@ jobs:
         run: tools/ci-install ${{ matrix.install }}
       # The tier fails only on a mutation that an earlier night caught. A cache is immutable, so each run saves a new one.
       - if: matrix.name == 'cargo-mutants'
-        uses: actions/cache@v6
+        uses: actions/cache/restore@v6
         with:
           path: target/mutation-history.json
           key: mutation-history-${{ github.run_id }}
@@ -108,6 +108,12 @@ jobs:
           restore-keys: night-${{ matrix.name }}-
       # The tier is named, so a skipped step fails the job.
       - run: tools/ci nightly ${{ matrix.args }}
+      - name: Keep the mutation history, also after a failure
+        if: ${{ !cancelled() && matrix.name == 'cargo-mutants' }}
+        uses: actions/cache/save@v6
+        with:
+          path: target/mutation-history.json
+          key: mutation-history-${{ github.run_id }}
       - name: Keep the tables for the next night
         if: ${{ !cancelled() && github.event_name == 'schedule' }}
         uses: actions/cache/save@v6
