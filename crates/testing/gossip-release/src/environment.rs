@@ -22,6 +22,8 @@ pub(crate) const MASTER_SEED: &str = "master seed";
 pub(crate) const SIZES: &str = "sizes";
 /// The key of the entry with the origin of the programs that ran as real nodes.
 pub(crate) const PROGRAMS: &str = "programs";
+/// The key of an entry with the time at which an interrupted run continued.
+pub(crate) const RESUMED: &str = "resumed";
 /// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
 

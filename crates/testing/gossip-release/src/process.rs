@@ -132,10 +132,16 @@ pub(crate) fn read_result<T: DeserializeOwned>(path: &Path) -> Result<T> {
     serde_json::from_slice(&fs::read(path).with_context(context)?).with_context(context)
 }
 
-/// From now on SIGINT and SIGTERM only set [`is_interrupted`], so the running program's result is still recorded.
+/// From now on SIGINT, SIGTERM and SIGHUP only set [`is_interrupted`], so the running program's result is still
+/// recorded.
 pub(crate) fn catch_signals() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+    let is_under_nohup = gossip_common::signals::is_ignored(SignalKind::hangup().as_raw_value());
+    if !is_under_nohup {
+        kinds.push(SignalKind::hangup());
+    }
+    for kind in kinds {
         let _context = runtime.enter();
         let mut signals = signal(kind)?;
         runtime.spawn(async move {

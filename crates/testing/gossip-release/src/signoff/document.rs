@@ -102,6 +102,10 @@ impl Document<'_> {
         }
         let seconds = Tier::ALL.into_iter().filter_map(|tier| self.facts.seconds(tier)).reduce(u64::saturating_add);
         writeln!(f, "| running time | {} |", time(seconds))?;
+        let interruptions = self.facts.values(environment::RESUMED).len();
+        if interruptions > 0 {
+            writeln!(f, "| interruptions | {interruptions}; the tests in progress ran again |")?;
+        }
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
         let shipped = Tier::WITH_CLUSTER.map(|tier| self.shipped_settings(tier));
         writeln!(f, "| runs with shipped settings | {} |", shipped.join(", "))?;

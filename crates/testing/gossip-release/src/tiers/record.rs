@@ -67,7 +67,7 @@ impl<'a> Record<'a> {
         // The machine or its tools may have changed since the interruption.
         facts.0.extend(Facts::of_this_machine()?.0);
         facts.0 = rows::distinct(facts.0);
-        facts.add("resumed", environment::now());
+        facts.add(environment::RESUMED, environment::now());
         Ok(Record { settings, facts, rows, steps, finished: false, clock: None, comparison: String::new() })
     }
 

@@ -281,10 +281,11 @@ fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
         ("kill -KILL $(<pid)".to_owned(), 137, 2),
         ("kill -TERM $(<pid); sleep 1".to_owned(), 2, 2),
         (format!("kill -TERM $(<pid); sleep 1; {}", violation(&["S1"])), 1, 1),
+        (format!("kill -HUP $(<pid); sleep 1; {}", violation(&["S1"])), 1, 1),
     ] {
         let checkout = jepsen_stub::checkout();
         prepare(&checkout, "crash-recovery.membership.", &[interruption, pass()]);
-        checkout.expect(code, &format!("(echo $BASHPID >pid; exec {signoff}); exit $?"));
+        checkout.expect(code, &format!("(echo $BASHPID >pid; exec env --default-signal=HUP {signoff}); exit $?"));
         for other in ["NIGHTLY_SEED=8", "NIGHTLY_TIME_LIMIT=5"] {
             let output = checkout.expect(254, &format!("{other} {signoff}"));
             assert!(output.contains("the interrupted sign-off has master seed 7"), "{output}");
@@ -294,11 +295,19 @@ fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
         assert_line(&output, "step 2 of 3; this tier needs about 1m more");
         assert_eq!(["none", "membership", "flaky-links"].map(|nemesis| calls(&checkout, nemesis)), [1, 2, 1]);
         assert_line(&document(&checkout), "| master seed | 7 |");
+        assert_line(&document(&checkout), "| interruptions | 1; *");
         assert_line(&document(&checkout), "| gnuplot | *; gnuplot 99.1 |");
         let failure = if final_code == 1 { ", 1 INVALID" } else { "" };
         assert_line(&document(&checkout), &format!("| jepsen | 3 valid{failure} |*"));
         assert!(!document(&checkout).contains("did not finish") && !document(&checkout).contains("interrupted"));
     }
+}
+
+#[test]
+fn a_hangup_does_not_interrupt_a_run_under_nohup() {
+    let checkout = jepsen_stub::checkout();
+    prepare(&checkout, "lock.none.", &[format!("kill -HUP $(<pid); sleep 1; {}", pass())]);
+    checkout.expect(0, "(echo $BASHPID >pid; exec nohup tools/nightly jepsen --workload lock --nemesis none); exit $?");
 }
 
 #[test]
