@@ -88,6 +88,8 @@ pub struct Options {
     pub stable_leader: bool,
     /// Whether each error without a log position needs a cause. See [`Invariant::Errors`].
     pub checks_errors: bool,
+    /// Whether that check also requires that each frequent kind of call works at some time in this history.
+    pub checks_call_kinds: bool,
     /// When the machine delayed a thread for long enough to cause an election, in nanoseconds.
     pub delays: Vec<RangeInclusive<i64>>,
     /// The periods in which the machine was starved of CPU. A deadline that was missed because of that is reported as unknown.
@@ -114,6 +116,7 @@ impl Default for Options {
             election_time_ns: 0,
             stable_leader: false,
             checks_errors: true,
+            checks_call_kinds: true,
             delays: Vec::new(),
             starvation: Starvation::default(),
             limits: Limits::default(),

@@ -4,6 +4,7 @@
 //! [`run::run`] simulates one seed, and returns its violation, coverage and statistics. The `gossip-sim` binary sweeps
 //! over seeds, replays one with a readable trace, and shrinks a failing one.
 
+pub mod call_kinds;
 pub mod convert;
 pub mod faults;
 pub mod fs;

@@ -233,9 +233,12 @@ pub fn run(plan: &Plan) -> Outcome {
     Outcome { violation, digest, reach, stats, undecided, trace: trace.into_text(), history, judged: counts, begun }
 }
 
-/// Runs the history checker. It sees only the history, so the verdict is the same as for a history file.
+/// Runs the history checker. It sees only the history, so it finds the same violations in a history file.
 fn judged(history: &[Op]) -> (Option<Violation>, Option<String>, [u64; JUDGED.len()]) {
-    let verdict = match judge(history, &judge::Options::default()) {
+    // In one seed, all calls of a kind can precede the first election or fall within faults. So a sweep checks that
+    // each kind works.
+    let options = judge::Options { checks_call_kinds: false, ..judge::Options::default() };
+    let verdict = match judge(history, &options) {
         Ok(verdict) => verdict,
         Err(problem) => {
             return (Some(Violation::new(Rule::History("history"), problem.to_string())), None, [0; JUDGED.len()]);

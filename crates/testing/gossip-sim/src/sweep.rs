@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
+use crate::call_kinds::CallKinds;
 use crate::faults::options::{Length, Level};
 use crate::invariants::Violation;
 use crate::reach::{Coverage, JUDGED, Kind};
@@ -36,6 +37,8 @@ pub struct LevelResult {
     pub unknown: Vec<(Plan, String)>,
     /// The faults, error reasons and rare events that occurred.
     pub coverage: Coverage,
+    /// The kinds of call that were sent, and whether they succeeded.
+    pub call_kinds: CallKinds,
     /// The total simulated time.
     pub simulated: Duration,
     /// The real time that the sweep took.
@@ -106,6 +109,10 @@ pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Verdict,
         if !unjudged.is_empty() && requirements.judged {
             report(Verdict::Unknown, "UNKNOWN, the history checker never checked ", &unjudged);
         }
+        let failing = level.call_kinds.never_successful();
+        if !failing.is_empty() {
+            report(Verdict::Unknown, "UNKNOWN, these calls never succeeded: ", &failing);
+        }
         if level.undecided > 0 {
             report(Verdict::Unknown, "UNKNOWN, the history checker could not decide on some seeds", &[]);
         }
@@ -127,6 +134,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         undecided: 0,
         unknown: Vec::new(),
         coverage: Coverage::default(),
+        call_kinds: CallKinds::default(),
         simulated: Duration::ZERO,
         elapsed: Duration::ZERO,
         operations: 0,
@@ -148,6 +156,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         result.operations += outcome.stats.operations;
         result.applies += outcome.stats.applies;
         result.packets += outcome.stats.packets;
+        result.call_kinds.add(&outcome.history);
         result.undecided += u64::from(outcome.undecided.is_some());
         result.judged.iter_mut().zip(outcome.judged).for_each(|(sum, count)| *sum += count);
         for (longest, delay) in result.longest.iter_mut().zip(outcome.stats.longest) {

@@ -57,7 +57,10 @@ fn of_errors(calls: &[Call<'_>], health: &Health<'_>, options: &Options, is_repl
     if !options.checks_errors {
         return None;
     }
-    let mut unexplained = errors::never_decided(calls, health);
+    let mut unexplained = Vec::new();
+    if options.checks_call_kinds {
+        unexplained.extend(errors::never_decided(calls, health));
+    }
     if is_replayed {
         unexplained.extend(errors::without_position(calls));
     }

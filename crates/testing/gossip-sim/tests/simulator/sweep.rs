@@ -1,9 +1,11 @@
 //! A short sweep at each fault level finds no violation, and has the expected coverage.
 
+use gossip_check::history::OpType;
+use gossip_sim::call_kinds::CallKinds;
 use gossip_sim::faults::Fault;
-use gossip_sim::faults::options::Level;
+use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::reach::RunCoverage;
-use gossip_sim::run::Plan;
+use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, has_liveness_phase, mixed, sweep, verdict};
 
 fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
@@ -12,6 +14,8 @@ fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
     let failures: Vec<String> = result.failures.iter().map(|(plan, what)| format!("{plan}: {what}")).collect();
     assert!(failures.is_empty(), "{} of {seeds} seeds failed:\n{}", result.failed, failures.join("\n"));
     assert_eq!(result.seeds, seeds);
+    assert_eq!(result.undecided, 0, "{:?}", result.unknown);
+    assert_eq!(result.call_kinds.never_successful(), Vec::<&str>::new());
     assert!(result.applies > 100 * seeds, "only {} applies were checked", result.applies);
     assert_eq!(result.coverage.foreign(level), Vec::<&str>::new(), "faults that level {level} excludes");
     assert_eq!(result.unjudged(), Vec::<&str>::new(), "invariants were never checked: {:?}", result.judged);
@@ -77,4 +81,27 @@ fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
             );
         }
     }
+}
+
+#[test]
+fn a_kind_of_call_may_fail_throughout_one_seed_but_not_throughout_a_sweep() {
+    // This seed sets the run's limit only before the first election.
+    let plan = |seed| Plan::new(seed, Level::NoFaults, Length::Short);
+    let mut results = [sweep(Level::NoFaults, 186_083_410, Limit::Seeds(1), plan)];
+    let verdict_of = |results: &[LevelResult]| verdict(results, Requirements { coverage: false, judged: false });
+    assert_eq!(verdict_of(&results).0, Verdict::Pass);
+
+    let history = run(&plan(1)).history;
+    let mut without_success = history.clone();
+    without_success.retain(|op| op.f != "register" || op.typ != OpType::Ok);
+    results[0].call_kinds = CallKinds::default();
+    for _ in 0..20 {
+        results[0].call_kinds.add(&without_success);
+    }
+    let (found, messages) = verdict_of(&results);
+    assert_eq!(found, Verdict::Unknown);
+    assert!(messages[0].contains("never succeeded") && messages[0].contains("register"), "{messages:?}");
+
+    results[0].call_kinds.add(&history);
+    assert!(!results[0].call_kinds.never_successful().contains(&"register"));
 }
