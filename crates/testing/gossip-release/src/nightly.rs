@@ -45,6 +45,8 @@ pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<S
     if tiers.iter().any(|tier| Tier::WITH_CLUSTER.contains(tier)) {
         programs::prepare(&record.settings.programs)?;
     }
+    // Only now, so that a refused archive does not erase earlier results.
+    record.save()?;
     process::catch_signals()?;
 
     let mut stop_reason = None;

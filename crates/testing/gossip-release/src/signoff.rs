@@ -8,7 +8,7 @@ mod untested;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use gossip_check::report::stdout;
 use gossip_harness::result::Status;
 
@@ -89,8 +89,9 @@ fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<P
     }
     let mut settings = Settings::read(selection, out, Purpose::Signoff)?;
     let previous = nightly::read_previous(&settings.selection)?;
-    let has_results = settings.out.exists();
     let _lock = results::lock(&settings.out)?;
+    let mut files = settings.out.read_dir().with_context(|| format!("reading {}", settings.out.display()))?;
+    let has_results = files.next().is_some();
     let record = if has_results {
         let shown = settings.out.display().to_string();
         resume(&mut settings, commit).map_err(|error| BadInput(format!("{error:#}. To start again, remove {shown}")))?

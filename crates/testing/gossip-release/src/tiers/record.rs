@@ -40,12 +40,13 @@ struct Clock {
 }
 
 impl<'a> Record<'a> {
+    /// Writes nothing, so earlier results in the folder stay until the first [`Record::save`].
     pub(crate) fn create(settings: &'a Settings) -> Result<Self> {
         let mut facts = Facts::of_this_machine()?;
         facts.add(environment::MASTER_SEED, &settings.master_seed);
         facts.add(environment::SIZES, settings.sizes());
         facts.add("begun", environment::now());
-        let mut record = Record {
+        Ok(Record {
             settings,
             facts,
             rows: Vec::new(),
@@ -53,9 +54,7 @@ impl<'a> Record<'a> {
             finished: false,
             clock: None,
             comparison: String::new(),
-        };
-        record.save()?;
-        Ok(record)
+        })
     }
 
     /// Continues an interrupted run. Its unfinished step runs again, and keeps only its failures and unexplained runs.
@@ -211,7 +210,7 @@ impl<'a> Record<'a> {
         heading + &self.comparison + &rows::problems(&self.rows) + &rows::sections(&self.rows)
     }
 
-    fn save(&mut self) -> Result<()> {
+    pub(crate) fn save(&mut self) -> Result<()> {
         if let Some(Clock { tier, started, earlier }) = self.clock {
             self.facts.set_seconds(tier, earlier.saturating_add(started.elapsed().as_secs()));
         }

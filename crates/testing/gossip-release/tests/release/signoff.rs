@@ -225,6 +225,20 @@ fn only_an_archive_of_this_commit_is_tested() {
 }
 
 #[test]
+fn a_refused_archive_leaves_the_folder_of_the_results_as_it_was() {
+    let checkout = jepsen_stub::checkout();
+    let slice = "jepsen --workload lock --nemesis none";
+    prepare(&checkout, "lock.none.", &[violation(&["S1"])]);
+    checkout.expect(1, &format!("tools/nightly {slice}"));
+    checkout.expect(255, &format!("tools/nightly-dist Makefile {slice}"));
+    checkout.assert_row("jepsen|lock|none|*|INVALID|*");
+
+    checkout.expect(255, &format!("NIGHTLY_ARCHIVE=Makefile tools/signoff 1 {slice}"));
+    let output = checkout.expect(1, &format!("tools/signoff 1 {slice}"));
+    assert!(!output.contains("resuming"), "{output}");
+}
+
+#[test]
 fn results_that_have_lost_a_row_are_refused() {
     let checkout = jepsen_stub::checkout();
     prepare(&checkout, "lock.none.", &[violation(&["S1"])]);
