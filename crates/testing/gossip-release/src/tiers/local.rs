@@ -61,14 +61,17 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     let Settings { master_seed, out, .. } = settings;
     let file = process::new_path(out, &format!("{name}.json"))?;
     let mut command = process::command(&format!("{}/gossip-verify", programs::folder(&settings.programs)));
-    command.args(["test-all", "--test-seed", master_seed, "--planner", &Planner::NEWEST.to_string()]);
-    command.args(run.options("")).arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
+    let planner = Planner::NEWEST.to_string();
+    let mut arguments = ["test-all", "--test-seed", master_seed, "--planner", &planner].map(str::to_owned).to_vec();
+    arguments.extend(run.options(""));
+    command.args(&arguments).arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
     let exit = process::run_quietly(command, &out.join(format!("{name}.log")))?;
 
     let row =
         |status: Status, note| Row::new(Tier::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
     let Ok(Summary { runs: [ended] }) = process::read_result(&file) else {
-        let row = row(Status::Unknown, format!("no result, {exit}; see {name}.log"));
+        let note = format!("no result, {exit}; see {name}.log");
+        let row = Row { command: format!("gossip-verify {}", arguments.join(" ")), ..row(Status::Unknown, note) };
         return Ok(Attempt { row, is_repeatable: false });
     };
     let status = ended.verdict.max(ended.result.as_ref().map_or(Status::Unknown, |result| result.verdict));

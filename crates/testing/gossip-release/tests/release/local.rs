@@ -128,6 +128,16 @@ fn the_result_of_an_earlier_nightly_is_not_used_again() {
 }
 
 #[test]
+fn the_command_of_a_run_without_a_result_repeats_only_that_run() {
+    let checkout = Checkout::new();
+    let slice = "--workload lease-exclusivity --nemesis pause-random-node local";
+    checkout.expect(2, &format!("NIGHTLY_TIME_LIMIT=1 tools/nightly {slice}"));
+    checkout.assert_row("local|*|no result, exit 254; *|gossip-verify * --test-seed 7 * --time-limit 1*");
+    let repeated = checkout.expect(254, "PATH=target/release:$PATH; eval \"$(cut -f 10 out/rows.tsv)\"");
+    assert_eq!(repeated, checkout.expect(0, "cat out/local-*.log"));
+}
+
+#[test]
 fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
     // Only the first bug is expected to make a node exit.
     for (node, bug, code, rest) in [
