@@ -104,7 +104,10 @@ impl Document<'_> {
         writeln!(f, "| running time | {} |", time(seconds))?;
         let interruptions = self.facts.values(environment::RESUMED).len();
         if interruptions > 0 {
-            writeln!(f, "| interruptions | {interruptions}; the tests in progress ran again |")?;
+            writeln!(
+                f,
+                "| interruptions | {interruptions}; the tests in progress ran again, and may have lost a failure |"
+            )?;
         }
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
         let shipped = Tier::WITH_CLUSTER.map(|tier| self.shipped_settings(tier));
