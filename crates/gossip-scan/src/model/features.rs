@@ -210,8 +210,8 @@ impl Features {
         let count_letters = |text: &[u8]| text.iter().filter(|byte| byte.is_ascii_alphabetic()).count();
         let letters = count_letters(&lower);
         let (fillers, known) = (words::in_fillers(&lower, 2), words::in_words(&lower, 3));
-        let runs = lower.chunk_by(|a, b| a.wrapping_add(1) == *b).map(<[u8]>::len);
-        let in_runs: usize = runs.clone().filter(|length| *length >= 3).sum();
+        let runs = || lower.chunk_by(|a, b| a.wrapping_add(1) == *b).map(<[u8]>::len);
+        let in_runs: usize = runs().filter(|length| *length >= 3).sum();
         let alphanumeric = lower.iter().filter(|byte| byte.is_ascii_alphanumeric()).count();
         let substituted: Vec<u8> = lower.iter().copied().map(substituted_letter).collect();
         let repeated = lower
@@ -225,7 +225,7 @@ impl Features {
         self.share("known_words", known, letters);
         self.share("long_known_words", words::in_words(&lower, 4), letters);
         self.count("letters_outside_words", letters - known);
-        self.count("longest_sequence", runs.max().unwrap_or(0));
+        self.count("longest_sequence", runs().max().unwrap_or(0));
         self.share("sequences", in_runs, lower.len());
         self.share("repeated_triples", repeated.count(), lower.len());
         let is_escape = |bytes: &&[u8]| bytes[0] == b'%' && bytes[1..].iter().all(u8::is_ascii_hexdigit);
