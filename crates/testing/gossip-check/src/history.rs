@@ -6,10 +6,8 @@
 //! of these.
 
 mod calls;
-mod edn;
 mod file;
 mod read;
-mod value;
 mod write;
 
 #[cfg(test)]
@@ -18,10 +16,9 @@ mod tests;
 use std::fmt;
 
 pub use calls::{Call, Name, OPEN_END, calls, name};
-pub use edn::SyntaxError;
 pub use file::{FileError, Recording, load, open, text};
+pub use gossip_edn::{Map, SyntaxError, Value};
 pub use read::{Reader, read, read_str};
-pub use value::{Map, Value};
 pub use write::{Writer, write};
 
 /// One line of a history.

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use gossip_check::history::Value;
+use gossip_edn::Value;
 
 use self::convergence::Convergence;
 use self::edn::{get, is_key, number, sorted_entries};

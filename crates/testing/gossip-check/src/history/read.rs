@@ -2,7 +2,8 @@
 
 use std::io::{BufRead, ErrorKind};
 
-use super::edn::{Parser, SyntaxError};
+use gossip_edn::{Parser, SyntaxError};
+
 use super::{HistoryError, Map, Op, OpType, Process, Value};
 
 /// The tag that Jepsen writes before its ops.

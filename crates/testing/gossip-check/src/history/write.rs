@@ -3,6 +3,8 @@
 use std::fmt;
 use std::io;
 
+use gossip_edn::write_value;
+
 use super::{Op, Value};
 
 /// Writes ops sequentially, and numbers them from 0.
@@ -56,86 +58,15 @@ impl fmt::Display for Op {
 
 fn print(out: &mut impl fmt::Write, op: &Op, index: u64) -> fmt::Result {
     write!(out, "{{:process {}, :type :{}, :f :{}, :value ", op.process, op.typ.name(), op.f)?;
-    value(out, &op.value)?;
+    write_value(out, &op.value)?;
     write!(out, ", :time {}, :index {index}", op.time)?;
     if let Some(error) = &op.error {
         out.write_str(", :error ")?;
-        value(out, error)?;
+        write_value(out, error)?;
     }
     for (name, field) in op.ext.iter() {
         write!(out, ", {name} ")?;
-        value(out, field)?;
+        write_value(out, field)?;
     }
     out.write_char('}')
-}
-
-pub(super) fn value(out: &mut impl fmt::Write, v: &Value) -> fmt::Result {
-    match v {
-        Value::Nil => out.write_str("nil"),
-        Value::Bool(b) => write!(out, "{b}"),
-        Value::Int(i) => write!(out, "{i}"),
-        Value::Float(x) => float(out, *x),
-        Value::Str(s) => string(out, s),
-        Value::Keyword(name) => write!(out, ":{name}"),
-        Value::Symbol(name) => out.write_str(name),
-        Value::Vec(items) => sequence(out, "[", items, "]"),
-        Value::List(items) => sequence(out, "(", items, ")"),
-        Value::Set(items) => sequence(out, "#{", items, "}"),
-        Value::Map(map) => {
-            out.write_char('{')?;
-            for (i, (key, item)) in map.iter().enumerate() {
-                out.write_str(if i == 0 { "" } else { ", " })?;
-                value(out, key)?;
-                out.write_char(' ')?;
-                value(out, item)?;
-            }
-            out.write_char('}')
-        }
-        Value::Tagged(tag, inner) => {
-            write!(out, "#{tag} ")?;
-            value(out, inner)
-        }
-    }
-}
-
-fn sequence(out: &mut impl fmt::Write, open: &str, items: &[Value], close: &str) -> fmt::Result {
-    out.write_str(open)?;
-    for (i, item) in items.iter().enumerate() {
-        out.write_str(if i == 0 { "" } else { " " })?;
-        value(out, item)?;
-    }
-    out.write_str(close)
-}
-
-fn float(out: &mut impl fmt::Write, x: f64) -> fmt::Result {
-    if x.is_nan() {
-        out.write_str("##NaN")
-    } else if x.is_infinite() {
-        out.write_str(if x > 0.0 { "##Inf" } else { "##-Inf" })
-    } else {
-        // Debug, unlike Display, always prints a decimal point or an exponent, so that it reads back as a float.
-        write!(out, "{x:?}")
-    }
-}
-
-fn string(out: &mut impl fmt::Write, s: &str) -> fmt::Result {
-    out.write_char('"')?;
-    let mut plain = 0;
-    for (at, byte) in s.bytes().enumerate() {
-        let escaped = match byte {
-            b'"' => "\\\"",
-            b'\\' => "\\\\",
-            b'\n' => "\\n",
-            b'\r' => "\\r",
-            b'\t' => "\\t",
-            0x08 => "\\b",
-            0x0c => "\\f",
-            _ => continue,
-        };
-        out.write_str(&s[plain..at])?;
-        out.write_str(escaped)?;
-        plain = at + 1;
-    }
-    out.write_str(&s[plain..])?;
-    out.write_char('"')
 }

@@ -1,6 +1,6 @@
 //! Access to EDN values.
 
-use gossip_check::history::Value;
+use gossip_edn::Value;
 
 pub(super) fn is_key(edn: &Value, name: &str) -> bool {
     matches!(edn, Value::Keyword(key) if key == name)

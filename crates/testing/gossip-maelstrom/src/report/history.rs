@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gossip_check::history::Value;
+use gossip_edn::Value;
 
 use super::convergence::Convergence;
 use super::edn::{get, is_key};

@@ -1,7 +1,5 @@
 //! EDN values.
 
-use std::fmt;
-
 /// An EDN value. Maps and sets keep their order, but equality ignores it.
 #[derive(Debug, Clone, Default)]
 pub enum Value {
@@ -31,13 +29,14 @@ impl Map {
         Self::default()
     }
 
-    pub(crate) fn from_pairs(pairs: Vec<(Value, Value)>) -> Self {
+    /// The keys must be distinct.
+    pub fn from_pairs(pairs: Vec<(Value, Value)>) -> Self {
         Self(pairs)
     }
 
     /// Drops spare capacity, because a history holds millions of maps. It copies, since shrinking in place may not free
     /// memory.
-    pub(crate) fn tight(mut self) -> Self {
+    pub fn tight(mut self) -> Self {
         let mut pairs = Vec::with_capacity(self.len());
         pairs.append(&mut self.0);
         Self(pairs)
@@ -56,6 +55,7 @@ impl Map {
     }
 
     /// The value for a keyword, given without its colon.
+    #[inline]
     pub fn get(&self, keyword: &str) -> Option<&Value> {
         self.0.iter().find(|(k, _)| matches!(k, Value::Keyword(name) if name == keyword)).map(|(_, v)| v)
     }
@@ -130,15 +130,18 @@ impl Value {
     }
 
     /// The value for a keyword, if this is a map.
+    #[inline]
     pub fn get(&self, keyword: &str) -> Option<&Value> {
         self.as_map()?.get(keyword)
     }
 
     /// Like [`Value::get`], but treats `nil` as absent.
+    #[inline]
     pub fn some(&self, keyword: &str) -> Option<&Value> {
         self.get(keyword).filter(|v| !v.is_nil())
     }
 
+    #[inline]
     pub fn as_map(&self) -> Option<&Map> {
         match self {
             Self::Map(map) => Some(map),
@@ -200,12 +203,6 @@ impl Value {
             pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
         }
         Self::Str(String::from_utf8(text).expect("hexadecimal digits are ASCII"))
-    }
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        super::write::value(f, self)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::value::{Map, Value};
+use crate::value::{Map, Value};
 
 /// The character that replaces an unpaired surrogate.
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
@@ -31,7 +31,7 @@ pub struct SyntaxError {
 type Result<T> = std::result::Result<T, SyntaxError>;
 
 #[derive(Debug)]
-pub(super) struct Parser<'a> {
+pub struct Parser<'a> {
     text: &'a [u8],
     at: usize,
     depth: usize,
@@ -52,16 +52,16 @@ impl std::str::FromStr for Value {
 }
 
 impl<'a> Parser<'a> {
-    pub(super) fn new(text: &'a [u8], at: usize) -> Self {
+    pub fn new(text: &'a [u8], at: usize) -> Self {
         Self { text, at, depth: 0 }
     }
 
-    pub(super) fn at(&self) -> usize {
+    pub fn at(&self) -> usize {
         self.at
     }
 
     /// Skips whitespace, commas, comments and discarded forms. Returns the next byte, or `None` at the end of the text.
-    pub(super) fn skip_blank(&mut self) -> Result<Option<u8>> {
+    pub fn skip_blank(&mut self) -> Result<Option<u8>> {
         loop {
             match self.peek() {
                 None => return Ok(None),
@@ -81,7 +81,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the next form.
-    pub(super) fn value(&mut self) -> Result<Value> {
+    pub fn value(&mut self) -> Result<Value> {
         let Some(byte) = self.skip_blank()? else {
             return Err(self.incomplete("ends where a value is expected"));
         };
@@ -101,7 +101,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a map. Calls `entry` for each keyword, with the parser positioned at its value.
-    pub(super) fn each_field<E: From<SyntaxError>>(
+    pub fn each_field<E: From<SyntaxError>>(
         &mut self,
         mut entry: impl FnMut(&mut Self, &'a str) -> std::result::Result<(), E>,
     ) -> std::result::Result<(), E> {
@@ -129,7 +129,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes `prefix` if it comes next.
-    pub(super) fn take(&mut self, prefix: &[u8]) -> bool {
+    pub fn take(&mut self, prefix: &[u8]) -> bool {
         let found = self.text[self.at..].starts_with(prefix);
         if found {
             self.at += prefix.len();
@@ -137,7 +137,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    pub(super) fn bad(&self, message: String) -> SyntaxError {
+    pub fn bad(&self, message: String) -> SyntaxError {
         SyntaxError { at: self.at, message, incomplete: false }
     }
 
