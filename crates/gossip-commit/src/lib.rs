@@ -9,7 +9,7 @@ use proc_macro::TokenStream;
 
 /// Expands to the abbreviated commit, or to `""` if git is missing or the sources are not a checkout.
 ///
-/// A new commit recompiles the calling crate, except in debug builds, which keep the old commit hash until their code changes.
+/// A new commit recompiles the calling crate, so that crate should be only a `main` function.
 #[proc_macro]
 pub fn checked_out(_input: TokenStream) -> TokenStream {
     let code = match head() {
@@ -28,7 +28,7 @@ fn head() -> Option<String> {
 /// An item that makes cargo watch the reflog, which grows with each commit and checkout.
 fn dependency_on_head() -> Option<String> {
     let log = package()?.join(git(&["rev-parse", "--git-path", "logs/HEAD"])?).canonicalize().ok()?;
-    Some(format!("#[cfg(not(debug_assertions))] const _: &[u8] = include_bytes!({:?});", log.to_str()?))
+    Some(format!("const _: &[u8] = include_bytes!({:?});", log.to_str()?))
 }
 
 fn package() -> Option<PathBuf> {

@@ -4,15 +4,43 @@ pub(crate) mod cluster;
 mod output;
 pub(crate) mod rules;
 pub(crate) mod scan;
+mod watch;
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
-use gossip_scan::bucket::Access;
-use gossip_scan::report::display;
-use gossip_scan::rules::Rules;
-use gossip_scan::scan::DEFAULT_ARCHIVE_DEPTH;
-use gossip_scan::source::history::{RULES_FILE, read_list};
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use crate::bucket::Access;
+use crate::report::display;
+use crate::rules::Rules;
+use crate::scan::DEFAULT_ARCHIVE_DEPTH;
+use crate::source::history::{RULES_FILE, read_list};
+
+/// Runs the command line of this process.
+pub fn main() -> ExitCode {
+    let cli = gossip_flags::parse::<Cli>(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let result = match cli.command {
+        None => scan::run(&cli.scan),
+        Some(Command::Rules(args)) => rules::run(&args),
+        Some(Command::Start(args)) => cluster::start(&args),
+        Some(Command::Work(args)) => cluster::work(&args),
+        Some(Command::Report(args)) => cluster::report(&args),
+    };
+    match result {
+        Ok(code) => code,
+        Err(error) => {
+            // A closed pipe, as after `| head`, needs no message.
+            let closed = |cause: &(dyn std::error::Error + 'static)| {
+                cause.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == std::io::ErrorKind::BrokenPipe)
+            };
+            if !error.chain().any(closed) {
+                eprintln!("gossip-scan: {}", display::plain(&format!("{error:#}")));
+            }
+            ExitCode::from(2)
+        }
+    }
+}
 
 /// Finds leaked secrets in files, buckets and git history
 ///

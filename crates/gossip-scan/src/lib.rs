@@ -7,6 +7,7 @@
 mod archive;
 mod assignment;
 pub mod bucket;
+pub mod cli;
 pub mod cluster;
 pub mod confidence;
 mod decode;

@@ -1,20 +1,8 @@
 //! `gossip-scan start`, `work` and `report`: one scan on many machines.
 
-use super::output::{self, INCOMPLETE, OutputArgs};
-use super::{SourceArgs, single_folder, warn};
 use anyhow::Context;
 use clap::Args;
 use gossip_client::{Client, Options, Tls};
-use gossip_scan::bucket::{Address, Bucket};
-use gossip_scan::cluster::{self, ClusterError, Inputs, RunProgress, ScanSpec, Target, Worker};
-use gossip_scan::engine::Scratch;
-use gossip_scan::git::Remote;
-use gossip_scan::item::{Item, Key};
-use gossip_scan::page::FORMAT;
-use gossip_scan::report::{Format, Report, display};
-use gossip_scan::scan::{ENGINE_VERSION, Limit, Progress, Scan};
-use gossip_scan::source::history::{self, HistoryOptions, PinnedRepository};
-use gossip_scan::store::StoreError;
 use indicatif::HumanBytes;
 use std::io::{BufWriter, Write};
 use std::num::NonZero;
@@ -25,7 +13,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-use crate::watch::{Watch, counted};
+use super::output::{self, INCOMPLETE, OutputArgs};
+use super::watch::{Watch, counted};
+use super::{SourceArgs, single_folder, warn};
+use crate::bucket::{Address, Bucket};
+use crate::cluster::{self, ClusterError, Inputs, RunProgress, ScanSpec, Target, Worker};
+use crate::engine::Scratch;
+use crate::git::Remote;
+use crate::item::{Item, Key};
+use crate::page::FORMAT;
+use crate::report::{Format, Report, display};
+use crate::scan::{ENGINE_VERSION, Limit, Progress, Scan};
+use crate::source::history::{self, HistoryOptions, PinnedRepository};
+use crate::store::StoreError;
 
 #[derive(Args, Debug)]
 pub(crate) struct ClusterArgs {
@@ -168,7 +168,7 @@ pub(crate) struct WorkArgs {
     /// Enable this planted bug
     #[cfg(feature = "mutants")]
     #[arg(long)]
-    mutant: Option<gossip_scan::mutants::Mutant>,
+    mutant: Option<crate::mutants::Mutant>,
 }
 
 fn seconds(text: &str) -> Result<u64, String> {
@@ -185,7 +185,7 @@ fn rate(text: &str) -> Result<f64, String> {
 
 pub(crate) fn work(args: &WorkArgs) -> anyhow::Result<ExitCode> {
     #[cfg(feature = "mutants")]
-    args.mutant.into_iter().for_each(gossip_scan::mutants::plant);
+    args.mutant.into_iter().for_each(crate::mutants::plant);
     let (runtime, client) = args.cluster.connect()?;
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let worker = Worker {
@@ -219,12 +219,12 @@ pub(crate) struct ReportArgs {
     /// Enable this planted bug
     #[cfg(feature = "mutants")]
     #[arg(long)]
-    mutant: Option<gossip_scan::mutants::Mutant>,
+    mutant: Option<crate::mutants::Mutant>,
 }
 
 pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     #[cfg(feature = "mutants")]
-    args.mutant.into_iter().for_each(gossip_scan::mutants::plant);
+    args.mutant.into_iter().for_each(crate::mutants::plant);
     let (runtime, client) = args.cluster.connect()?;
     let run = &args.cluster.run;
     let spec = args.cluster.with_run_name(runtime.block_on(ScanSpec::of(&client, run)))?;

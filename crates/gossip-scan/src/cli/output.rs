@@ -1,17 +1,18 @@
 //! Reads the accepted findings, writes the report, and chooses the exit code.
 
-use super::warn;
 use anyhow::Context;
 use clap::{Args, ValueEnum};
-use gossip_scan::confidence::Confidence;
-use gossip_scan::item::SecretKey;
-use gossip_scan::report::ignored::Ignored;
-use gossip_scan::report::{Collector, Format, Report, display};
-use gossip_scan::text;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+use super::warn;
+use crate::confidence::Confidence;
+use crate::item::SecretKey;
+use crate::report::ignored::Ignored;
+use crate::report::{Collector, Format, Report, display};
+use crate::text;
 
 /// The exit code of an incomplete scan.
 pub(super) const INCOMPLETE: u8 = 2;

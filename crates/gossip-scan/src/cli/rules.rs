@@ -1,10 +1,11 @@
 //! `gossip-scan rules`: lists the rules, and tests each on its examples.
 
-use super::RulesArgs;
-use gossip_scan::engine::Engine;
-use gossip_scan::report::display::plain;
 use std::io::Write;
 use std::process::ExitCode;
+
+use super::RulesArgs;
+use crate::engine::Engine;
+use crate::report::display::plain;
 
 pub(crate) fn run(args: &RulesArgs) -> anyhow::Result<ExitCode> {
     let (rules, _) = args.read(None)?;

@@ -1,19 +1,7 @@
 //! `gossip-scan PATH...`: a scan on this machine.
 
-use super::output::{self, OutputArgs};
-use super::{SourceArgs, single_folder};
-use crate::watch::{Watch, counted};
 use anyhow::Context;
 use clap::Args;
-use gossip_scan::engine::{Engine, Scratch};
-use gossip_scan::git::{Remote, Selection};
-use gossip_scan::item::{Item, SecretKey};
-use gossip_scan::report::{Format, Report, display};
-use gossip_scan::results::{Plan, Recorder, Results};
-use gossip_scan::scan::{self, Progress, Remaining, Scan};
-use gossip_scan::source::folder::Files;
-use gossip_scan::source::history::{self, History, HistoryOptions, PinnedRepository, RULES_FILE};
-use gossip_scan::source::{self, KeyRange, Options, Source};
 use indicatif::HumanBytes;
 use std::collections::HashSet;
 use std::num::NonZero;
@@ -23,6 +11,19 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
+
+use super::output::{self, OutputArgs};
+use super::watch::{Watch, counted};
+use super::{SourceArgs, single_folder};
+use crate::engine::{Engine, Scratch};
+use crate::git::{Remote, Selection};
+use crate::item::{Item, SecretKey};
+use crate::report::{Format, Report, display};
+use crate::results::{Plan, Recorder, Results};
+use crate::scan::{self, Progress, Remaining, Scan};
+use crate::source::folder::Files;
+use crate::source::history::{self, History, HistoryOptions, PinnedRepository, RULES_FILE};
+use crate::source::{self, KeyRange, Options, Source};
 
 #[derive(Args, Debug)]
 pub(crate) struct ScanArgs {

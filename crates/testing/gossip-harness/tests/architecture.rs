@@ -239,6 +239,24 @@ fn no_source_file_is_longer_than_500_lines() {
 }
 
 #[test]
+fn a_commit_recompiles_only_a_small_main_file_for_each_program() {
+    let mut files = Vec::new();
+    sources(&root().join("crates"), &[".rs"], &mut files);
+    files.retain(|file| !file.ends_with("gossip-flags/src/version.rs") && !file.ends_with(file!()));
+
+    let mut programs = 0;
+    for file in files {
+        let text = fs::read_to_string(&file).expect("source is text");
+        if text.contains("record_commit!()") || text.contains("checked_out!()") {
+            let is_small_main = text.contains("\nfn main()") && !text.contains("\nmod ") && text.lines().count() <= 120;
+            assert!(is_small_main, "each commit recompiles {}; move its code into a library", file.display());
+            programs += 1;
+        }
+    }
+    assert!(programs > 5, "found only {programs} programs");
+}
+
+#[test]
 fn the_core_uses_no_clock_io_or_hash_order() {
     let mut files = Vec::new();
     sources(&root().join("crates/gossip-core/src"), &[".rs"], &mut files);

@@ -5,6 +5,8 @@
 //! over seeds, replays one with a readable trace, and shrinks a failing one.
 
 pub mod call_kinds;
+#[cfg(feature = "simulator")]
+pub mod cli;
 pub mod convert;
 pub mod faults;
 pub mod fs;

@@ -6,10 +6,11 @@ use anyhow::Context;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
 use gossip_core::mutants::Planted;
-use gossip_sim::faults::options::{Builds, Length, Level};
-use gossip_sim::faults::{Fault, FaultSet};
-use gossip_sim::run::{Cut, Plan};
-use gossip_sim::world::Step;
+
+use crate::faults::options::{Builds, Length, Level};
+use crate::faults::{Fault, FaultSet};
+use crate::run::{Cut, Plan};
+use crate::world::Step;
 
 /// Deterministic simulation of a gossip-rs cluster: nodes, network, disks, clocks and workers in virtual time.
 ///

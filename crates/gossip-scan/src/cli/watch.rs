@@ -1,11 +1,12 @@
 //! The progress bar.
 
-use gossip_scan::scan::Progress;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressState, ProgressStyle};
 use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+
+use crate::scan::Progress;
 
 /// Redraws until it is dropped. Draws nothing unless stderr is a terminal.
 #[derive(Debug)]

@@ -1,0 +1,73 @@
+//! The program behind `tools/nightly`, `tools/signoff` and `tools/jepsen-mutants`. It runs in the root of a checkout.
+//!
+//! Every verdict comes from a result file and an exit code, never from a log or a report.
+
+mod comparison;
+mod counts;
+mod environment;
+mod jepsen;
+mod jepsen_mutants;
+mod nightly;
+mod plan;
+mod pool;
+mod process;
+mod programs;
+mod results;
+mod rows;
+mod settings;
+mod signoff;
+mod suite;
+mod tiers;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use gossip_check::report::stderr;
+use gossip_harness::cli::{BAD_ARGUMENTS, CRASH};
+use gossip_harness::result::Status;
+
+use crate::settings::{BadInput, Selection};
+
+/// Run the test tiers and aggregate their results.
+#[derive(Debug, Parser)]
+#[command(name = "gossip-release", version = gossip_flags::version::text())]
+enum Cli {
+    /// Run the long tests of every tier
+    Nightly(Selection),
+    /// Write the document that approves a release
+    Signoff(signoff::Args),
+    /// Check that the Jepsen tier catches every planted bug
+    JepsenMutants {
+        /// Only these bugs
+        names: Vec<String>,
+    },
+}
+
+fn run(cli: Cli) -> anyhow::Result<Status> {
+    match cli {
+        Cli::Nightly(selection) => nightly::command(selection),
+        Cli::Signoff(args) => signoff::command(args),
+        Cli::JepsenMutants { names } => jepsen_mutants::command(&names),
+    }
+}
+
+/// Runs the command line of this process.
+pub fn main() -> ExitCode {
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => {
+            // Printing fails if the terminal is closed.
+            let _ = error.print();
+            return if error.use_stderr() { BAD_ARGUMENTS.into() } else { ExitCode::SUCCESS };
+        }
+    };
+    ExitCode::from(match run(cli) {
+        Ok(Status::Pass) => 0,
+        Ok(Status::Fail) => 1,
+        Ok(Status::Unknown) => 2,
+        Err(error) => {
+            stderr::line(format_args!("gossip-release: {error:#}"));
+            if error.is::<BadInput>() { BAD_ARGUMENTS } else { CRASH }
+        }
+    })
+}
