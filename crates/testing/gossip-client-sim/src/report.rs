@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::Result;
 use gossip_check::history;
@@ -22,10 +23,14 @@ pub(crate) const VIOLATION: u8 = 1;
 pub(crate) const UNKNOWN: u8 = 2;
 
 /// The commit of this build. The nodes must not know it, or every commit would change the packets of every seed.
-pub(crate) const COMMIT: &str = gossip_commit::checked_out!();
+pub(crate) static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// The contract load's values have up to megabytes.
 const LONGEST_LINE: usize = 1_000;
+
+pub(crate) fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or_default()
+}
 
 /// The result of a seed, as its process reports it to a sweep.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -106,7 +111,7 @@ pub(crate) fn write(outcome: &Outcome, command: &str, store: &Path) -> Result<Pa
         seed: outcome.seed,
         schedule_digest: schedule.digest(""),
         repro: command.into(),
-        build: Some(format!("{}, commit {COMMIT}", gossip_worker::build())),
+        build: Some(format!("{}, commit {}", gossip_worker::build(), commit())),
         folder: Some(folder.path().display().to_string()),
         stored: true,
     };

@@ -93,6 +93,20 @@ fn benchmarks_change_no_feature_of_a_dependency() {
 }
 
 #[test]
+#[ignore = "downloads the libraries that only the simulation needs"]
+fn the_simulation_changes_no_feature_of_a_dependency() {
+    assert_same_features("--edges=normal,build --exclude=gossip-sim --exclude=gossip-bench --features=simulation");
+}
+
+#[test]
+fn the_usual_build_has_neither_the_simulation_nor_planted_bugs() {
+    for (package, features) in tree("--workspace --edges=normal,build,dev") {
+        assert!(!package.starts_with("turmoil "));
+        assert!(!features.contains("simulation") && !features.contains("mutants"), "{package} has {features}");
+    }
+}
+
+#[test]
 fn test_crates_change_no_feature_of_a_shipped_program() {
     let shipped = tree("--edges=normal --package=gossip-worker --package=gossip-scan --no-default-features");
     let tested = tree("--edges=normal --workspace --exclude=gossip-features");

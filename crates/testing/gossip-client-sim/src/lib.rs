@@ -1,0 +1,124 @@
+//! Runs the real server and the real client under `turmoil`, so that a seed repeats exactly.
+//!
+//! A seed selects a `scenario`. The `operator` starts the `load` and the `nemesis` in the simulated `world`. Then
+//! `checks` compares the clients' `record` with the log.
+
+#![cfg(feature = "simulation")]
+
+mod checks;
+mod inputs;
+mod load;
+mod nemesis;
+mod operator;
+mod record;
+mod report;
+mod run;
+mod scenario;
+mod sweep;
+mod world;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{Args, Parser, Subcommand};
+use gossip_check::report::stdout;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tracing::level_filters::LevelFilter;
+
+use crate::inputs::{InputArgs, Inputs};
+use crate::report::{Summary, UNKNOWN};
+use crate::scenario::Scenario;
+use crate::sweep::{SweepArgs, sweep};
+
+const BAD_ARGUMENTS: u8 = 254;
+
+/// A task that never yields stops virtual time. So a seed may use this many CPU seconds for each second of its load.
+const CPU_FACTOR: u64 = if cfg!(debug_assertions) { 100 } else { 10 };
+
+/// Deterministic simulation of the real server and client under faults.
+///
+/// Exit codes: 0 no violation, 1 a violation, 2 an unexplained finding or a kind of event never occurred, 254 bad
+/// arguments.
+#[derive(Debug, Parser)]
+#[command(version = report::commit())]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    inputs: InputArgs,
+    /// The folder for the reports of seeds that do not pass
+    #[arg(long, global = true, env = "GOSSIP_STORE", default_value = "store", value_name = "DIR")]
+    store: PathBuf,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run seeds until one fails, and print their coverage
+    Sweep(SweepArgs),
+    /// Run one seed and print every event
+    Replay(ReplayArgs),
+}
+
+#[derive(Args, Debug)]
+struct ReplayArgs {
+    /// The random seed
+    #[arg(long)]
+    seed: u64,
+    /// Include the nodes' debug messages. That does not change the run
+    #[arg(long)]
+    debug: bool,
+    /// Print only the result, as JSON
+    #[arg(long, hide = true)]
+    summary: bool,
+}
+
+/// Runs the command line of this process, which was built from `commit`.
+pub fn main(commit: &'static str) -> ExitCode {
+    report::COMMIT.get_or_init(|| commit);
+    let Cli { command, inputs, store } = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => {
+            let _ = error.print();
+            return ExitCode::from(if error.use_stderr() { BAD_ARGUMENTS } else { 0 });
+        }
+    };
+    let fail = |error: anyhow::Error, code| {
+        eprintln!("error: {error:#}");
+        code
+    };
+    let inputs = match inputs.read() {
+        Ok(inputs) => inputs,
+        Err(error) => return ExitCode::from(fail(error, BAD_ARGUMENTS)),
+    };
+    if !matches!(command, Command::Replay(ReplayArgs { summary: true, .. })) {
+        inputs.notes.iter().for_each(stdout::line);
+    }
+    ExitCode::from(match command {
+        Command::Sweep(args) => sweep(&args, &inputs, &store),
+        Command::Replay(args) => replay(&args, &inputs, &store).unwrap_or_else(|error| fail(error, UNKNOWN)),
+    })
+}
+
+fn replay(args: &ReplayArgs, inputs: &Inputs, store: &Path) -> Result<u8> {
+    let scenario = Scenario::new(args.seed, inputs);
+    let (_, hard_limit) = getrlimit(Resource::RLIMIT_CPU)?;
+    setrlimit(Resource::RLIMIT_CPU, hard_limit.min(CPU_FACTOR * scenario.end / 1_000), hard_limit)?;
+    let outcome = run::run(scenario, if args.debug { LevelFilter::DEBUG } else { LevelFilter::INFO })?;
+    let summary = Summary::of(&outcome);
+    let command = inputs.command(args.seed);
+    let has_passed = summary.exit_code() == 0;
+    if args.summary {
+        stdout::line(serde_json::to_string(&summary)?);
+    } else {
+        stdout::text(report::trace(&outcome));
+        stdout::text(if has_passed { "no violation\n".into() } else { summary.describe(&command) });
+    }
+    if !has_passed {
+        match report::write(&outcome, &command, store) {
+            Ok(folder) => eprintln!("  report: {}", folder.join("report.html").display()),
+            Err(error) => eprintln!("  cannot write the report: {error:#}"),
+        }
+    }
+    Ok(summary.exit_code())
+}
