@@ -4,7 +4,7 @@ CARGO ?= cargo
 ARGS  ?=
 BIN   := target/release
 # Selecting packages with -p would change the features of dependencies, and rebuild them. So commands select programs with --bin.
-BUILD  = $(CARGO) build --release --locked --workspace --bins
+BUILD  = CARGO="$(CARGO)" tools/programs build release
 
 .DEFAULT_GOAL := help
 .PHONY: help build verify test test-all sim sim-client maelstrom fuzz jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
@@ -13,14 +13,13 @@ help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 build: ## Build the release binaries
-	$(BUILD)
+	$(BUILD) --bins
 
 # The scanner takes a quarter of the build time, and only one workload needs it. With --tls, gossipctl creates the certificates.
 WORDS  = $(subst =, ,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD))
 BESIDE = $(if $(findstring scan,$(WORDS)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS))$(findstring job,$(WORDS))$(filter lock rebalance,$(WORDS)),--bin gossipctl)
 
-# The default run is light, and optimizing takes most of a first build. So it uses the build of `cargo test`, unless there is a release build.
-VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,dev)
+VERIFY_PROFILE = $(shell tools/programs profile $(GOSSIP_VERIFY_WORKLOAD:%=--workload %) $(GOSSIP_VERIFY_NEMESIS:%=--nemesis %) $(ARGS))
 
 verify: ## Test 3 local nodes under faults and print a report (lease-exclusivity under pause-random-node, or ARGS=)
 	@tools/require-linux
@@ -47,7 +46,7 @@ fuzz: ## Fuzz each parser for five minutes (ARGS= names of targets); needs a C++
 
 jepsen: ## Build, start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
 	@docker/doctor --engine
-	programs=$$(CARGO="$(CARGO)" docker/programs) && GOSSIP_BIN_DIR=$$programs jepsen/gossip-rs/bin/run test $(ARGS)
+	programs=$$(CARGO="$(CARGO)" docker/programs "$$(tools/programs profile $(ARGS))") && GOSSIP_BIN_DIR=$$programs jepsen/gossip-rs/bin/run test $(ARGS)
 
 jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to fix it
 	@docker/doctor
@@ -59,7 +58,7 @@ mutants: ## Check that the local tier catches every planted bug
 	tools/mutants $(ARGS)
 
 bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and clojure-reader as ratios, fail-over times, the simulator, the gossip's table
-	$(BUILD) --features peers
+	$(BUILD) --bin gossip-bench --features peers
 	$(BIN)/gossip-bench $(ARGS)
 
 nightly: ## The long tests of every tier, from one printed master seed (ARGS= tiers and filters)

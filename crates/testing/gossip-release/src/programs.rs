@@ -30,6 +30,13 @@ pub(crate) fn prepare(programs: &Programs) -> Result<()> {
     unpack(&archive)
 }
 
+/// Builds a program that only some tiers run.
+pub(crate) fn build(name: &str) -> Result<()> {
+    let built = process::command("tools/programs").args(["build", "release", "--bin", name]).status();
+    ensure!(built.context("starting tools/programs")?.success(), "{name} was not built");
+    Ok(())
+}
+
 pub(crate) fn folder(programs: &Programs) -> &'static str {
     if *programs == Programs::Built { BUILT } else { UNPACKED }
 }

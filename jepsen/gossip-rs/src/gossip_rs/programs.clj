@@ -2,6 +2,7 @@
   "Finds the gossip-rs programs on the control machine."
   (:require
    [clojure.java.io :as io]
+   [clojure.java.shell :as shell]
    [clojure.string :as str])
   (:import
    (java.io File)))
@@ -15,19 +16,30 @@
   (let [file (io/file path)]
     (and (.isFile file) (.canExecute file))))
 
+(defn- in-repo
+  [^String path]
+  (.toFile (.resolve (.toPath ^File repo) path)))
+
+(defn- newest-build
+  "The folder that `tools/programs` chooses, if any. Prints its warnings."
+  []
+  (let [script (in-repo "tools/programs")]
+    (when (executable? script)
+      (let [{:keys [out err]} (shell/sh (str script) "find")]
+        (.print System/err (str err))
+        (some-> out str/trim not-empty in-repo)))))
+
 (defn find-dir
   "The folder of the programs: `named` if it is given, relative to the checkout.
-  Otherwise it is the release build, or else the installation on `path`."
+  Otherwise it is the newest build, or else the installation on `path`."
   [named path]
-  (let [in-repo #(.toFile (.resolve (.toPath ^File repo) ^String %))
-        release (in-repo "target/release")]
-    (or (some-> named not-empty in-repo)
-        (->> (remove str/blank? (str/split (str path) #":"))
-             (map io/file)
-             (cons release)
-             (filter #(executable? (io/file % "gossip-verify")))
-             first)
-        release)))
+  (or (some-> named not-empty in-repo)
+      (newest-build)
+      (->> (remove str/blank? (str/split (str path) #":"))
+           (map io/file)
+           (filter #(executable? (io/file % "gossip-verify")))
+           first)
+      (in-repo "target/release")))
 
 (def dir
   (find-dir (System/getenv "GOSSIP_BIN_DIR") (System/getenv "PATH")))

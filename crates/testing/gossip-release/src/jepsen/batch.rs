@@ -39,6 +39,7 @@ impl Batch {
         let child = process::command(PROGRAM)
             .arg("batch")
             .env(CLUSTER_VARIABLE, cluster.to_string())
+            .env("GOSSIP_BIN_DIR", crate::programs::BUILT)
             .env_remove("JEPSEN_WITHIN")
             .stdin(Stdio::piped())
             .stdout(writer.try_clone()?)

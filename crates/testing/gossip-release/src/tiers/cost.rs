@@ -8,7 +8,7 @@ use super::record::Record;
 use super::released;
 use crate::rows::{Row, Verdict};
 use crate::settings::Tier;
-use crate::{counts, plan, process};
+use crate::{counts, plan, process, programs};
 
 const LOG: &str = "cost.log";
 const OPTIONS: [&str; 4] = ["--only", "cost", "--last-release", plan::RELEASED_WORKER];
@@ -27,6 +27,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     if process::output(process::command("valgrind").arg("--version")).is_none() {
         return record.add(Row::new(Tier::Cost, "", Verdict::Skipped, "valgrind is not installed"));
     }
+    programs::build("gossip-bench")?;
     released::build(record)?;
     let file = record.new_path("cost.json")?;
     let mut command = process::command("target/release/gossip-bench");

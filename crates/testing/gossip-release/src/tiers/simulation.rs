@@ -7,11 +7,11 @@ use gossip_harness::result::Status;
 use serde::Deserialize;
 
 use super::record::Record;
-use crate::plan;
 use crate::pool::{self, Next};
 use crate::process::{self, Exit};
 use crate::rows::{Row, Verdict};
 use crate::settings::{Settings, Tier};
+use crate::{plan, programs};
 
 /// The result file of `gossip-sim sweep`.
 #[derive(Debug, Deserialize)]
@@ -42,6 +42,7 @@ struct Job {
 /// Each fault level has its own processes and step, so a crash or an interruption does not lose the results of the
 /// others.
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
+    programs::build("gossip-sim")?;
     let steps = plan::LEVELS.map(|level| (format!("simulation-{level}"), level));
     record.steps(steps.into(), run_level)?;
     record.step(plan::CLIENT_SIMULATION, sweep_client)

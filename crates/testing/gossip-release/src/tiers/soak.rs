@@ -6,15 +6,17 @@ use anyhow::Result;
 use gossip_harness::result::Status;
 
 use super::record::Record;
-use crate::process;
 use crate::rows::{Row, Verdict};
 use crate::settings::{self, Tier};
+use crate::{process, programs};
 
 const LOG: &str = "soak.log";
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let seconds = settings::number("NIGHTLY_SOAK_SECONDS", 3600)?.to_string();
     let options = ["--only", "soak", "--soak-seconds", &seconds];
+    programs::build("gossip-bench")?;
+
     let started = Instant::now();
     let mut command = process::command("target/release/gossip-bench");
     command.args(options);

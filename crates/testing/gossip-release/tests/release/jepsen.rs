@@ -199,7 +199,11 @@ fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs
 #[test]
 fn variables_cannot_redirect_a_tier_to_other_binaries() {
     let checkout = checkout();
-    prepare(&checkout, "crash-recovery.none.", &[format!("[[ -z $BIN$GOSSIP_BIN_DIR$GOSSIP_WORKER ]] && {}", pass())]);
+    prepare(
+        &checkout,
+        "crash-recovery.none.",
+        &[format!("[[ $BIN$GOSSIP_BIN_DIR$GOSSIP_WORKER == target/release ]] && {}", pass())],
+    );
     checkout.expect(0, &format!("BIN=a GOSSIP_BIN_DIR=b GOSSIP_WORKER=c {ONE_RUN}"));
     checkout.assert_row("*|valid|*");
 }

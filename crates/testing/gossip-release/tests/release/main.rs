@@ -15,6 +15,7 @@ mod jepsen_stub;
 mod local;
 mod maelstrom;
 mod plan;
+mod programs;
 mod signoff;
 mod simulation;
 mod soak;
