@@ -34,6 +34,14 @@ pub fn parse_without_variables<'a, P: Parser>(line: impl IntoIterator<Item = &'a
     P::from_arg_matches(&command.try_get_matches_from(line)?)
 }
 
+/// The first word of a printed command: this program as it was invoked, quoted for a shell. It may not be on `PATH`.
+/// In a test process, the word is `name`.
+pub fn invocation(name: &str) -> String {
+    let invoked = std::env::args_os().next().filter(|_| version::is_recorded());
+    let quoted = invoked.as_ref().and_then(|path| shlex::try_quote(path.to_str()?).ok());
+    quoted.unwrap_or(name.into()).into_owned()
+}
+
 /// Makes each flag ignore its environment variable if the variable is empty.
 pub fn forget_empty(command: Command) -> Command {
     command

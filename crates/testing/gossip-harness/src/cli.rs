@@ -261,5 +261,5 @@ fn check(file: &Path, gossip_bound: Option<u32>) -> u8 {
 
 fn repro(file: &Path, gossip_bound: Option<u32>) -> String {
     let bound = gossip_bound.map(|seconds| format!("--gossip-bound {seconds} ")).unwrap_or_default();
-    format!("gossip-verify check {bound}{}", quoted(file))
+    format!("{} check {bound}{}", gossip_flags::invocation("gossip-verify"), quoted(file))
 }

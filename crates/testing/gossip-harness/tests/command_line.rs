@@ -177,12 +177,9 @@ fn the_printed_command_quotes_the_history_file() {
     let output = verify(&["check", "--gossip-bound", "4", file.to_str().expect("a name")], folder.path());
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     let report = String::from_utf8_lossy(&output.stdout);
-    let printed = report.lines().find_map(|line| line.strip_prefix("  gossip-verify ")).expect("a command");
-    assert!(printed.starts_with("check --gossip-bound 4 "), "{printed}");
-    let again = gossip_programs::isolated("sh")
-        .args(["-c", &format!("\"$0\" {printed}"), env!("CARGO_BIN_EXE_gossip-verify")])
-        .output()
-        .expect("sh runs");
+    let printed = report.lines().find(|line| line.contains(" check --gossip-bound 4 ")).expect("a command");
+    let again =
+        gossip_programs::isolated("/bin/sh").args(["-c", printed]).env("PATH", "/nowhere").output().expect("sh runs");
     assert_eq!((again.status.code(), String::from_utf8_lossy(&again.stdout)), (Some(2), report.clone()), "{printed}");
 }
 

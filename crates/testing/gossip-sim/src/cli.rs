@@ -224,7 +224,8 @@ fn sweep_machine(args: &MachineArgs) -> anyhow::Result<u8> {
             let operations = args.operations;
             stdout::line(format_args!("VIOLATION {violation}\n  seed {seed}  commit {}", commit()));
             stdout::line(format_args!(
-                "  gossip-sim machine --replay --seed {seed} --operations {operations}{thorough}{mutant}"
+                "  {} machine --replay --seed {seed} --operations {operations}{thorough}{mutant}",
+                gossip_flags::invocation("gossip-sim")
             ));
             return Ok(VIOLATION);
         }

@@ -129,7 +129,7 @@ impl Plan {
 /// Formats the command that reproduces the run.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "gossip-sim replay --seed {} --level {}", self.seed, self.level)?;
+        write!(f, "{} replay --seed {} --level {}", gossip_flags::invocation("gossip-sim"), self.seed, self.level)?;
         match self.length {
             Length::Normal => {}
             Length::Short => write!(f, " --length short")?,

@@ -9,6 +9,7 @@
    [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.programs :as programs]
    [gossip-rs.random :as random]
+   [gossip-rs.reproduction :as reproduction]
    [gossip-rs.verify :as verify]
    [gossip-rs.workload :as workload]))
 
@@ -174,7 +175,7 @@
                     with-nodes
                     with-jepsen-options
                     (assoc :default-bin programs/worker
-                           :command (or (System/getenv "GOSSIP_COMMAND") "lein run")))
+                           :command (reproduction/invocation (System/getenv))))
         plans   (plans command options)]
     (await-nodes! (:nodes options))
     (assoc options :plans plans)))

@@ -11,6 +11,15 @@
       (str "'" (str/replace text "'" "'\\''") "'")
       text)))
 
+(defn invocation
+  "How the suite was started, with the variables that a repeat needs."
+  [environment]
+  (str/join " " (concat (for [name  ["GOSSIP_BIN_DIR" "JEPSEN_HEAP"]
+                              :let  [value (get environment name)]
+                              :when (seq value)]
+                          (str name "=" (shell-quote value)))
+                        [(get environment "GOSSIP_COMMAND" "lein run")])))
+
 (defn- planner
   "A stored run of `combined` that names no planner used the first."
   [{:keys [planner nemesis-name schedule-file]}]

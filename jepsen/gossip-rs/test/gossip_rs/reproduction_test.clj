@@ -1,7 +1,7 @@
 (ns gossip-rs.reproduction-test
   (:require
    [clojure.test :refer [deftest is]]
-   [gossip-rs.reproduction :refer [command]]))
+   [gossip-rs.reproduction :refer [command invocation]]))
 
 (deftest the-command-has-every-option-of-the-run
   (is (= (str "lein run test --workload w --nemesis n --nodes a,b --time-limit 5"
@@ -27,6 +27,11 @@
                          :tls             true})))
   (is (re-find #" --nemesis-interval 2.5 --overlap --long-faults$"
                (command {:nemesis-interval 2.5, :overlap true, :long-faults true}))))
+
+(deftest the-command-starts-like-the-run
+  (is (= "lein run" (invocation {"GOSSIP_BIN_DIR" ""})))
+  (is (= "GOSSIP_BIN_DIR='my build' bin/run"
+         (invocation {"GOSSIP_BIN_DIR" "my build", "GOSSIP_COMMAND" "bin/run"}))))
 
 (deftest combined-names-its-planner
   (is (re-find #" --planner 2$" (command {:nemesis-name "combined", :planner 2})))

@@ -384,7 +384,8 @@ impl Spec {
     /// The command that repeats this run.
     pub fn command(&self) -> String {
         let mut line = format!(
-            "gossip-verify test --nodes {} --workload {} --nemesis {} --time-limit {} --concurrency {} --rate {} --test-seed {}",
+            "{} test --nodes {} --workload {} --nemesis {} --time-limit {} --concurrency {} --rate {} --test-seed {}",
+            gossip_flags::invocation("gossip-verify"),
             self.nodes,
             self.workload.name(),
             self.nemesis.name(),

@@ -194,8 +194,8 @@ impl fmt::Display for Document<'_> {
         writeln!(f, "\n<!-- rows -->\n")?;
         writeln!(
             f,
-            "Each row below ends with the command that repeats it at this commit. Run it in the root of the checkout, with \
-             `target/packaged` and then `target/release` on `PATH`.\n`NIGHTLY_SEED={} tools/signoff {}` repeats a sign-off's rows, given the same \
+            "Each row below ends with the command that repeats it at this commit. Run it in the root of the checkout.\n\
+             `NIGHTLY_SEED={} tools/signoff {}` repeats a sign-off's rows, given the same \
              sizes, tiers and filters. `tools/nightly` repeats those of a nightly run.",
             self.fact(environment::MASTER_SEED),
             self.version

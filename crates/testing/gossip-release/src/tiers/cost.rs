@@ -10,6 +10,7 @@ use crate::rows::{Row, Verdict};
 use crate::settings::Tier;
 use crate::{counts, plan, process, programs};
 
+const PROGRAM: &str = "target/release/gossip-bench";
 const LOG: &str = "cost.log";
 const OPTIONS: [&str; 4] = ["--only", "cost", "--last-release", plan::RELEASED_WORKER];
 /// The limit of `gossip-bench`, whose exit code does not say which count exceeded it.
@@ -30,7 +31,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     programs::build("gossip-bench")?;
     released::build(record)?;
     let file = record.new_path("cost.json")?;
-    let mut command = process::command("target/release/gossip-bench");
+    let mut command = process::command(PROGRAM);
     command.args(OPTIONS).arg("--cost-json").arg(&file);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
     let rows = process::read_result(&file).map(|costs: Vec<Cost>| costs.into_iter().map(row).collect());
@@ -46,7 +47,7 @@ fn row(Cost { name, value, last_release }: Cost) -> Row {
     };
     Row {
         checks: format!("{} {value}, last-release {last_release}", counts::COST),
-        command: format!("gossip-bench {}", OPTIONS.join(" ")),
+        command: format!("{PROGRAM} {}", OPTIONS.join(" ")),
         ..row
     }
 }

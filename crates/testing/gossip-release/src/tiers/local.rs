@@ -60,7 +60,8 @@ fn try_repeatedly(settings: &Settings, run: &Run) -> Row {
 fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     let Settings { master_seed, out, .. } = settings;
     let file = process::new_path(out, &format!("{name}.json"))?;
-    let mut command = process::command(&format!("{}/gossip-verify", programs::folder(&settings.programs)));
+    let program = format!("{}/gossip-verify", programs::folder(&settings.programs));
+    let mut command = process::command(&program);
     let planner = Planner::NEWEST.to_string();
     let mut arguments = ["test-all", "--test-seed", master_seed, "--planner", &planner].map(str::to_owned).to_vec();
     arguments.extend(run.options(""));
@@ -71,7 +72,7 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
         |status: Status, note| Row::new(Tier::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
     let Ok(Summary { runs: [ended] }) = process::read_result(&file) else {
         let note = format!("no result, {exit}; see {name}.log");
-        let row = Row { command: format!("gossip-verify {}", arguments.join(" ")), ..row(Status::Unknown, note) };
+        let row = Row { command: format!("{program} {}", arguments.join(" ")), ..row(Status::Unknown, note) };
         return Ok(Attempt { row, is_repeatable: false });
     };
     let status = ended.verdict.max(ended.result.as_ref().map_or(Status::Unknown, |result| result.verdict));

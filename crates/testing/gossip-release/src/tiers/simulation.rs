@@ -13,6 +13,8 @@ use crate::rows::{Row, Verdict};
 use crate::settings::{Settings, Tier};
 use crate::{plan, programs};
 
+const PROGRAM: &str = "target/release/gossip-sim";
+
 /// The result file of `gossip-sim sweep`.
 #[derive(Debug, Deserialize)]
 struct Sweep {
@@ -93,7 +95,7 @@ fn sweep(settings: &Settings, level: &str, number: u64) -> Result<Job> {
     let seconds = sweep_seconds(settings);
     let log = format!("simulation-{name}.log");
     let file = process::new_path(&settings.out, &format!("simulation-{name}.json"))?;
-    let mut command = process::command("target/release/gossip-sim");
+    let mut command = process::command(PROGRAM);
     command.args(["sweep", "--levels", level, "--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
     // Missing coverage means that the sweep was too short. That is an unknown verdict, not a violation.
     command.arg("--any-coverage").env("SIM_RESULT_FILE", &file);
@@ -124,7 +126,7 @@ fn row(Level { level, verdict, first_seed, seeds, applies, seconds, unreached, r
         seconds: Some(seconds.round() as u64),
         checks: format!("{seeds} seeds, {applies} applies"),
         command: format!(
-            "gossip-sim sweep --levels {level} --seed {first_seed} --seeds {} --any-coverage",
+            "{PROGRAM} sweep --levels {level} --seed {first_seed} --seeds {} --any-coverage",
             seeds.max(1)
         ),
         ..Row::new(Tier::Simulation, &format!("level {level}"), Verdict::Test(status), note)

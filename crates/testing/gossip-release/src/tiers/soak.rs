@@ -10,6 +10,7 @@ use crate::rows::{Row, Verdict};
 use crate::settings::{self, Tier};
 use crate::{process, programs};
 
+const PROGRAM: &str = "target/release/gossip-bench";
 const LOG: &str = "soak.log";
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
@@ -18,13 +19,13 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     programs::build("gossip-bench")?;
 
     let started = Instant::now();
-    let mut command = process::command("target/release/gossip-bench");
+    let mut command = process::command(PROGRAM);
     command.args(options);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
     let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
         seconds: Some(started.elapsed().as_secs()),
-        command: format!("gossip-bench {}", options.join(" ")),
+        command: format!("{PROGRAM} {}", options.join(" ")),
         ..Row::new(Tier::Soak, "soak", Verdict::Test(exit.status()), note)
     })
 }

@@ -61,7 +61,7 @@ fn the_local_tier_has_the_verdict_of_each_run() {
     for (node, code, rest) in [(CRASHES, 1, "INVALID|#|*|node; *"), (DISK_FULL, 2, "unknown|#|*harness: *")] {
         let checkout = checkout(node);
         checkout.expect(code, &format!("tools/nightly {PAIR} local"));
-        checkout.assert_row(&format!("local|crash-recovery|none|3|*|{rest}|gossip-verify test --nodes 3 {PAIR} *"));
+        checkout.assert_row(&format!("local|crash-recovery|none|3|*|{rest}|*/gossip-verify* test --nodes 3 {PAIR} *"));
         assert_eq!(checkout.rows_in("out").len(), 1);
         checkout.expect(code, "tools/signoff 1 --from out");
     }
@@ -132,8 +132,9 @@ fn the_command_of_a_run_without_a_result_repeats_only_that_run() {
     let checkout = Checkout::new();
     let slice = "--workload lease-exclusivity --nemesis pause-random-node local";
     checkout.expect(2, &format!("NIGHTLY_TIME_LIMIT=1 tools/nightly {slice}"));
-    checkout.assert_row("local|*|no result, exit 254; *|gossip-verify * --test-seed 7 * --time-limit 1*");
-    let repeated = checkout.expect(254, "PATH=target/release:$PATH; eval \"$(cut -f 10 out/rows.tsv)\"");
+    checkout
+        .assert_row("local|*|no result, exit 254; *|target/release/gossip-verify * --test-seed 7 * --time-limit 1*");
+    let repeated = checkout.expect(254, "eval \"$(cut -f 10 out/rows.tsv)\"");
     assert_eq!(repeated, checkout.expect(0, "cat out/local-*.log"));
 }
 

@@ -27,7 +27,7 @@ fn a_sweep_that_is_too_short_is_unknown() {
     assert_eq!(output.lines().last(), Some("out: unknown"));
     checkout.assert_row(
         "simulation|level 2|drawn|drawn|1188045027|unknown|#|1 seeds, * applies|never reached: *|\
-         gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1 --any-coverage",
+         target/release/gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1 --any-coverage",
     );
     assert_eq!(checkout.rows_in("out").len(), 4);
 }

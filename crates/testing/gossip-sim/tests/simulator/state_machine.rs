@@ -93,7 +93,7 @@ mod mutants {
         for mutant in own.chain(&[Mutant::ClaimsIgnoreTurns]) {
             let (code, found) = machine(&format!("--seeds 5000 --mutant {}", mutant.name()));
             assert!(code == Some(1) && !found.starts_with("VIOLATION panic"), "{}: {found}", mutant.name());
-            let (_, replay) = found.split_once("gossip-sim machine").expect("a command to replay the seed");
+            let (_, replay) = found.rsplit_once(" machine").expect("a command to replay the seed");
             println!("{}", replay.trim());
             let (code, replayed) = machine(replay);
             assert!(code == Some(1) && replayed.ends_with(&found), "{replay} gave {replayed}");
