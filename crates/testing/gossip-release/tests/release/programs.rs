@@ -11,7 +11,10 @@ fn checkout() -> Checkout {
         }
     }
     checkout.expect(0, "touch -h -d '3 hours ago' target/release/* && touch -d '1 hour ago' target/debug/*");
-    checkout.expect(0, "touch -d '2 hours ago' Cargo.toml Cargo.lock crates");
+    checkout.expect(
+        0,
+        "mkdir -p jepsen/gossip-rs && touch -d '2 hours ago' Cargo.{toml,lock} crates jepsen/gossip-rs/resources",
+    );
     checkout
 }
 
