@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, HashSet};
 
 use crate::facts::{is_fresh, is_grant, records, refusal};
+use crate::guarantees::Invariant::{self, S1, S2, S3, S4, S5, S7, S8};
 use crate::history::{Call, Name};
 
 /// The counts so far.
 #[derive(Debug, Default)]
 pub(crate) struct Evidence<'a> {
-    pub(crate) counts: BTreeMap<&'static str, u64>,
+    pub(crate) counts: BTreeMap<Invariant, u64>,
     /// The shards that were granted, with their runs.
     granted: HashSet<(Option<Name<'a>>, Option<Name<'a>>)>,
 }
@@ -28,18 +29,18 @@ impl<'a> Evidence<'a> {
 
     /// Adds a retry that got its first response again.
     pub(crate) fn add_repetition(&mut self) {
-        self.count("S5");
+        self.count(S5);
     }
 
     fn add_success(&mut self, call: &Call<'a>) {
         match call.f() {
             f if is_grant(f) => self.add_grant(call),
-            "unpark" => self.count("S2"),
-            "split-replace" | "split-residual" => self.count("S4"),
+            "unpark" => self.count(S2),
+            "split-replace" | "split-residual" => self.count(S4),
             "read-run" | "read-shard" if is_fresh(call) => {
-                self.count("S8");
+                self.count(S8);
                 if records(call).into_iter().any(|(_, record)| record.some("cursor").is_some()) {
-                    self.count("S7");
+                    self.count(S7);
                 }
             }
             _ => {}
@@ -50,27 +51,27 @@ impl<'a> Evidence<'a> {
         let run = call.input("run").map(crate::history::name);
         let follows_another = !self.granted.insert((run, call.shard()));
         if follows_another {
-            self.count("S1");
-            self.count("S2");
+            self.count(S1);
+            self.count(S2);
         }
         if call.output("cursor").is_some_and(|cursor| !cursor.is_nil()) {
-            self.count("S7");
+            self.count(S7);
         }
     }
 
-    fn count(&mut self, id: &'static str) {
+    fn count(&mut self, id: Invariant) {
         *self.counts.entry(id).or_default() += 1;
     }
 }
 
 /// The invariant that a rejection for this reason protects.
-fn protected_by(reason: &str) -> Option<&'static str> {
+fn protected_by(reason: &str) -> Option<Invariant> {
     match reason {
-        "lease-held" | "lease-expired" | "not-owner" => Some("S1"),
-        "fence-mismatch" => Some("S2"),
-        "shard-terminal" | "run-ended" => Some("S3"),
-        "op-id-conflict" => Some("S5"),
-        "cursor-regression" | "cursor-out-of-range" => Some("S7"),
+        "lease-held" | "lease-expired" | "not-owner" => Some(S1),
+        "fence-mismatch" => Some(S2),
+        "shard-terminal" | "run-ended" => Some(S3),
+        "op-id-conflict" => Some(S5),
+        "cursor-regression" | "cursor-out-of-range" => Some(S7),
         _ => None,
     }
 }
@@ -81,7 +82,7 @@ mod tests {
     use crate::history::{calls, read_str};
 
     /// The invariants that these calls on one shard count for. Each is an operation with a rejection's reason, or "ok".
-    fn counted(outcomes: &[(&str, &str)]) -> Vec<&'static str> {
+    fn counted(outcomes: &[(&str, &str)]) -> Vec<Invariant> {
         let mut text = String::new();
         for (f, outcome) in outcomes {
             let call = format!(r#":process 0 :f :{f} :time 1 :value {{:run "r" :shard "s"}}"#);
@@ -97,18 +98,18 @@ mod tests {
     #[test]
     fn one_holder_who_finishes_a_shard_tests_no_invariant() {
         let work = ["register", "acquire", "renew", "checkpoint", "complete"].map(|f| (f, "ok"));
-        assert_eq!(counted(&work), [""; 0]);
-        assert_eq!(counted(&[("split-replace", "not-leader"), ("acquire", "run-not-found")]), [""; 0]);
+        assert_eq!(counted(&work), []);
+        assert_eq!(counted(&[("split-replace", "not-leader"), ("acquire", "run-not-found")]), []);
     }
 
     #[test]
     fn a_call_counts_only_for_the_invariants_that_it_could_violate() {
-        assert_eq!(counted(&[("acquire", "ok"), ("claim", "ok")]), ["S1", "S2"]);
-        assert_eq!(counted(&[("acquire", "lease-held")]), ["S1"]);
-        assert_eq!(counted(&[("split-replace", "fence-mismatch")]), ["S2"]);
-        assert_eq!(counted(&[("acquire", "shard-terminal")]), ["S3"]);
-        assert_eq!(counted(&[("split-residual", "ok")]), ["S4"]);
-        assert_eq!(counted(&[("checkpoint", "cursor-regression")]), ["S7"]);
-        assert_eq!(counted(&[("read-shard", "ok")]), ["S8"]);
+        assert_eq!(counted(&[("acquire", "ok"), ("claim", "ok")]), [S1, S2]);
+        assert_eq!(counted(&[("acquire", "lease-held")]), [S1]);
+        assert_eq!(counted(&[("split-replace", "fence-mismatch")]), [S2]);
+        assert_eq!(counted(&[("acquire", "shard-terminal")]), [S3]);
+        assert_eq!(counted(&[("split-residual", "ok")]), [S4]);
+        assert_eq!(counted(&[("checkpoint", "cursor-regression")]), [S7]);
+        assert_eq!(counted(&[("read-shard", "ok")]), [S8]);
     }
 }

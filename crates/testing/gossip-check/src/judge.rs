@@ -7,9 +7,10 @@ use crate::availability::Availability;
 use crate::facts::Facts;
 use crate::facts::healing::{self, Healing};
 use crate::findings::Tally;
+use crate::guarantees::Invariant;
 use crate::history::{HistoryError, Op};
 use crate::injected::observed_faults;
-use crate::invariants::{Invariant, coverage, g2, s9};
+use crate::invariants::{self, coverage, g2, s9};
 use crate::progress::Progress;
 use crate::replay::replay;
 use crate::search::Partitions;
@@ -25,9 +26,9 @@ mod starvation;
 #[cfg(test)]
 mod tests;
 
-pub use crate::findings::{Broken, Findings, Linearizability, Rollback, Validity, Violation};
+pub use crate::findings::{Broken, Findings, Rollback, Validity, Violation};
 pub use crate::invariants::coverage::RequiredEvent;
-pub use checkers::Checker;
+pub use checkers::{Checker, Source};
 pub use damaged::{check_file, judge_recording};
 pub use rule::{Diagnostics, Doubt};
 pub use starvation::Starvation;
@@ -36,7 +37,6 @@ pub use starvation::Starvation;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
     pub id: Invariant,
-    pub name: &'static str,
     pub validity: Validity,
     /// The number of events that could have violated it. If it is zero, the result is unknown.
     pub count: u64,
@@ -65,6 +65,7 @@ impl Check {
 /// clock rates from the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
+    /// Selects among the invariants that no other option controls. Linearizability is always checked.
     pub invariants: BTreeSet<Invariant>,
     /// Invariants that need at least one comparison. Otherwise the verdict is unknown.
     pub required: BTreeSet<Invariant>,
@@ -105,7 +106,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            invariants: Invariant::CATALOGUE.into(),
+            invariants: Invariant::ALL.iter().copied().collect(),
             required: BTreeSet::new(),
             rates_are_sane: None,
             must_happen: Vec::new(),
@@ -143,7 +144,8 @@ pub struct Verdict {
     pub availability: Availability,
     /// Whether the holders' local lease deadlines were checked.
     pub rates_are_sane: bool,
-    pub linearizability: Option<Linearizability>,
+    /// Whether the log was replayed. If not, a linearization was searched for.
+    pub is_replayed: bool,
     /// Each checker's own verdict, if several checked the history.
     pub checkers: Vec<Checker>,
     /// If nothing could be checked, the reason.
@@ -161,17 +163,13 @@ impl Verdict {
         self.checks.iter().find(|c| c.id == id)
     }
 
-    /// Whether any check or the search has a result, or a reason to have none.
-    fn has_result(&self) -> bool {
-        let search = self.linearizability.as_ref();
-        self.checks.iter().any(|check| check.validity != Validity::Unknown || check.required)
-            || search.is_some_and(|found| found.validity != Validity::Unknown || found.note.is_some())
+    pub fn linearizability(&self) -> &Check {
+        self.check(Invariant::L).expect("`judge` always checks linearizability")
     }
 
-    /// Every violation, with its invariant's id. Linearizability violations come last, with the id `L`.
-    pub fn violations(&self) -> impl Iterator<Item = (&'static str, &Violation)> {
-        let invariants = self.checks.iter().flat_map(|c| c.violations.iter().map(|v| (c.id.id(), v)));
-        invariants.chain(self.linearizability.iter().flat_map(|l| l.anomalies.iter().map(|v| ("L", v))))
+    /// Every violation, with its invariant.
+    pub fn violations(&self) -> impl Iterator<Item = (Invariant, &Violation)> {
+        self.checks.iter().flat_map(|check| check.violations.iter().map(|violation| (check.id, violation)))
     }
 
     /// The number of violations and node failures. A failed run has at least one.
@@ -197,18 +195,19 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         facts.healing = Healing::Truncated;
     }
     let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
-    let is_searched = replayed.is_none();
-    let (found, checker, undecided_reason) = match replayed {
-        Some(found) => (with_search(found, &facts, options.limits), "replay", "undecided because of unanswered calls"),
-        None => (Partitions::of(&facts)?.search(options.limits), "wgl", "gave up"),
+    let is_replayed = replayed.is_some();
+    let found = match replayed {
+        Some(found) => with_search(found, &facts, options.limits),
+        None => Partitions::of(&facts)?.search(options.limits),
     };
+
     let mut checks: Vec<Check> = Vec::new();
     let mut progress = Progress::start("invariants checked", Some(options.invariants.len()));
-    for &id in &options.invariants {
-        progress.update(checks.len());
-        let mut tally = id.check(&facts);
-        tally.count += found.counts.get(id.id()).copied().unwrap_or(0);
-        tally.violations.extend(found.violations(id.id()));
+    for (done, &id) in options.invariants.iter().enumerate() {
+        progress.update(done);
+        let Some(mut tally) = invariants::check(id, &facts) else { continue };
+        tally.count += found.counts.get(&id).copied().unwrap_or(0);
+        tally.violations.extend(found.violations(id));
         let mut check = finish(id, tally, options.required.contains(&id), note(id, &facts));
         if id == Invariant::S6 {
             // The tier reports why a heal op failed.
@@ -217,7 +216,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
             }
             check = options.starvation.excuse(check, Starvation::RECOVERY_NS);
         }
-        if found.suspected == Some(id.id()) {
+        if found.suspected == Some(id) {
             check.add_doubt(Doubt::Unexplained, "a response may violate it: see Linearizability".to_owned());
         }
         if id == Invariant::G1 {
@@ -228,31 +227,31 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     if let Some(healthy) = options.gossip_bound_ns {
         checks.push(gossip::check(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
     }
-    let (availability, of_availability) = availability::check(&facts, options, !is_searched)?;
+    let (availability, of_availability) = availability::check(&facts, options, is_replayed)?;
     checks.extend(of_availability);
     if !options.must_happen.is_empty() || options.availability_of.is_some() {
         checks.push(of_faults(&facts, &options.must_happen));
     }
-    if is_searched && !facts.left_out.is_empty() {
+    if !is_replayed && !facts.left_out.is_empty() {
         let note = format!("left out: {}", facts.left_out.join("; "));
         checks.push(finish(Invariant::Names, Tally::default(), true, Some(note)));
     }
+    checks.push(of_linearizability(&found, is_replayed));
+
+    let has_result = checks.iter().any(|check| check.validity != Validity::Unknown || check.required);
     let mut verdict = Verdict {
         validity: Validity::Unknown,
         checks,
         scan: s9::halves(&facts).map(|half| finish(Invariant::S9, half, false, None)),
         availability,
         rates_are_sane: facts.rates_are_sane,
-        linearizability: Some(found.linearizability(checker, undecided_reason)),
+        is_replayed,
         checkers: Vec::new(),
-        reason: None,
+        reason: (!has_result).then(|| reason::of_nothing_judged(ops, &facts.calls)),
         rollbacks: found.rollbacks,
         error: None,
         diagnostics: Diagnostics::default(),
     };
-    if !verdict.has_result() {
-        verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
-    }
     verdict.decide();
     Ok(verdict)
 }
@@ -265,6 +264,17 @@ fn with_search(mut found: Findings, facts: &Facts<'_>, limits: Limits) -> Findin
         found.broken.extend(parts.search(limits).broken);
     }
     found
+}
+
+/// Any response that contradicts the model fails this check, even if it is listed under another invariant.
+fn of_linearizability(found: &Findings, is_replayed: bool) -> Check {
+    let tally = Tally { count: found.count, violations: found.violations(Invariant::L).collect() };
+    let mut check = Check { validity: found.validity(), ..finish(Invariant::L, tally, false, None) };
+    if !found.unsure.is_empty() {
+        let why = if is_replayed { "undecided because of unanswered calls" } else { "gave up" };
+        check.add_doubt(Doubt::Unexplained, format!("{why}: {}", found.unsure.join("; ")));
+    }
+    check
 }
 
 /// Counts the faults whose effect was observed, and names the required events that are missing.
@@ -296,7 +306,7 @@ fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> 
     };
     let count = tally.count.max(tally.violations.len() as u64);
     let doubt = Doubt::TooLittleEvidence;
-    Check { id, name: id.title(), validity, count, required, doubt, violations: tally.violations, note }
+    Check { id, validity, count, required, doubt, violations: tally.violations, note }
 }
 
 fn note(id: Invariant, facts: &Facts<'_>) -> Option<String> {

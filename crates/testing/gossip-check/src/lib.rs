@@ -1,12 +1,12 @@
 //! Histories, models, checkers and reports. This crate shares no code with the system under test.
 //!
 //! [`history`] reads and writes histories in Jepsen's format. [`judge`] replays the log through a model of the
-//! [`service`]. If a history has no log indexes, [`search`] looks for a linearization using the same model. [`invariants`] has
-//! the checks that the model does not cover. [`faults`] defines the faults. [`report`] formats the verdict.
+//! [`service`]. If a history has no log indexes, [`search`] looks for a linearization using the same model.
+//! [`guarantees`] lists what is checked, and [`faults`] defines the faults. [`report`] formats the verdict.
 //!
 //! ```
 //! use gossip_check::history::read_str;
-//! use gossip_check::invariants::Invariant;
+//! use gossip_check::guarantees::Invariant;
 //! use gossip_check::judge::{Options, Validity, judge};
 //!
 //! let ops = read_str(
@@ -26,9 +26,10 @@ mod evidence;
 mod facts;
 pub mod faults;
 mod findings;
+pub mod guarantees;
 pub mod history;
 mod injected;
-pub mod invariants;
+mod invariants;
 pub mod judge;
 pub mod model;
 pub mod operations;

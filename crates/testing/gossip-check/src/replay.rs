@@ -24,6 +24,7 @@ use self::events::{Event, Kind};
 use crate::evidence::Evidence;
 use crate::facts::is_of_service;
 use crate::findings::Findings;
+use crate::guarantees::Invariant;
 use crate::history::{Call, HistoryError, Op, calls};
 use crate::service::{Id, Missing};
 
@@ -91,7 +92,7 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
 
 /// Counts the events that could have violated each invariant, up to the position at which the check of their run
 /// stopped.
-fn count_evidence(events: &[Event<'_>], stopped: &HashMap<Id, usize>) -> BTreeMap<&'static str, u64> {
+fn count_evidence(events: &[Event<'_>], stopped: &HashMap<Id, usize>) -> BTreeMap<Invariant, u64> {
     let mut evidence = Evidence::default();
     for (at, event) in events.iter().enumerate() {
         match event.kind {

@@ -16,7 +16,7 @@ mod tests;
 pub use crate::injected::{Overlap, had_load_during_a_fault, injected_faults, overlap, substitutes};
 pub use edn::results_edn;
 pub use html::{NodeLog, html};
-pub use properties::{MAIN_PROPERTIES, failed_properties, passed_checks};
+pub use properties::{failed_properties, passed_checks};
 pub use text::text;
 pub use trace::{Trace, failing_trace};
 

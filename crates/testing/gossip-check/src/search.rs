@@ -103,7 +103,7 @@ impl<'a> Partitions<'a> {
                 found.broken.extend(more.broken);
                 found.unsure.extend(more.unsure);
             }
-            found.broken.sort_by(|a, b| (a.ops.last(), &a.message).cmp(&(b.ops.last(), &b.message)));
+            found.broken.sort_by_cached_key(|one| (one.violation.ops.last().copied(), one.violation.message.clone()));
             found.unsure.sort();
             found
         })
@@ -129,7 +129,7 @@ mod tests {
         }
         let ops = history::read_str(&text).unwrap();
         let found = Partitions::new(&ops).unwrap().search(Limits::default());
-        found.broken.iter().map(|broken| broken.id).collect()
+        found.broken.iter().map(|broken| broken.id.id()).collect()
     }
 
     #[test]

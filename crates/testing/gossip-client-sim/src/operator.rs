@@ -7,11 +7,11 @@ use std::rc::Rc;
 use anyhow::{Result, ensure};
 use gossip_check::faults::HEAL;
 use gossip_check::history::Value;
+use gossip_check::judge::Validity;
 use gossip_client::{Client, Options};
 use gossip_harness::contract::{self, Contract};
 use gossip_harness::coverage::Coverage;
 use gossip_harness::quiet::{self, Samples};
-use gossip_harness::result::Status;
 use gossip_harness::schedule::node_name;
 use gossip_harness::workload::{Caller, Duplicates, NodeAddress, Start, Watcher};
 
@@ -55,7 +55,7 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     if let Some(contract) = contract {
         let result = contract.finish().await;
         count("runs of the contract load", result.is_some().into());
-        if let Some(failed) = result.filter(|result| result.verdict != Status::Pass) {
+        if let Some(failed) = result.filter(|result| result.validity != Validity::True) {
             violation(format!("contract: {}", failed.detail));
         }
     }

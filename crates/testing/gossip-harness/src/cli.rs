@@ -205,7 +205,7 @@ async fn test(args: &RunArgs, repeat: Option<u32>) -> anyhow::Result<u8> {
         let seed = if number == 0 { first.seed } else { seeds.below(1 << 31) };
         let outcome = one(Spec { seed, ..first.clone() }, stop.clone(), &Progress::new()).await?;
         print_outcome(&outcome);
-        worst = Validity::merge([worst, outcome.validity]);
+        worst = Validity::merge([worst, outcome.result.verdict]);
         if worst != Validity::True || *stop.borrow() {
             break;
         }

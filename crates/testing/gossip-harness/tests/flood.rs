@@ -80,7 +80,7 @@ async fn a_correct_node_passes() {
     let node = Node::start().await;
     let flood = node.flood().await.expect("a full quota");
     node.await_shards(4).await;
-    let Diagnostics { system, harness, missing_evidence, notes } = node.finish(flood).await;
+    let Diagnostics { system, harness, missing_evidence, notes, .. } = node.finish(flood).await;
     assert_eq!((system, harness, missing_evidence), (vec![], vec![], vec![]));
     assert_has(&notes, "shards completed at the quota");
 }

@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Parser, Subcommand};
 use gossip_core::mutants::Planted;
+use gossip_edn::Validity;
 
 use crate::launcher::empty_value;
-use crate::report::{Bounds, Report, RunSettings, Verdict};
+use crate::report::{Bounds, Report, RunSettings};
 use crate::{Node, Settings, gossip};
 
 /// A Maelstrom node for all supported workloads. It detects the workload from the requests.
@@ -127,13 +128,9 @@ fn report(folder: &Path, settings: RunSettings, result_file: Option<&Path>) -> E
                 && let Err(error) = std::fs::write(file, format!("{:#}\n", report.to_json()))
             {
                 eprintln!("maelstrom_gossip: --result-file {}: {error}", file.display());
-                return ExitCode::from(if report.verdict == Verdict::Fail { 1 } else { 255 });
+                return ExitCode::from(if report.verdict == Validity::False { 1 } else { 255 });
             }
-            match report.verdict {
-                Verdict::Pass => ExitCode::SUCCESS,
-                Verdict::Fail => ExitCode::from(1),
-                Verdict::Unknown => ExitCode::from(2),
-            }
+            ExitCode::from(report.verdict.exit_code())
         }
         Err(e) => {
             eprintln!("maelstrom_gossip: {e}");

@@ -10,10 +10,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use gossip_edn::Value;
+use gossip_edn::{Validity, Value};
 
 use self::convergence::Convergence;
-use self::edn::{get, is_key, number, sorted_entries};
+use self::edn::{get, number, sorted_entries};
 use self::history::{History, Quantiles};
 use crate::gossip;
 use crate::launcher::option;
@@ -70,27 +70,6 @@ pub struct RunSettings {
     pub command: Option<String>,
 }
 
-/// The result of a run. `Fail` overrides `Unknown`, which overrides `Pass`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// Every checker passed.
-    Pass,
-    /// At least one checker failed.
-    Fail,
-    /// At least one checker could not decide.
-    Unknown,
-}
-
-impl Verdict {
-    fn word(self) -> &'static str {
-        match self {
-            Verdict::Pass => "PASS",
-            Verdict::Fail => "FAIL",
-            Verdict::Unknown => "UNKNOWN",
-        }
-    }
-}
-
 /// Why a report could not be produced.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
@@ -112,9 +91,9 @@ pub struct Report {
     /// Whether Maelstrom partitioned the network.
     partitioned: bool,
     /// The overall result, including the bounds.
-    pub verdict: Verdict,
+    pub verdict: Validity,
     /// The result of Maelstrom's own checkers.
-    valid: Verdict,
+    valid: Validity,
     /// The set checker's statistics, for broadcast and set workloads.
     values: Option<Values>,
     /// The number of operations with a response, including errors that the workload expects.
@@ -148,7 +127,7 @@ impl Report {
         let results = text(&path)?;
         let malformed = |problem: String| ReportError::Malformed { path: path.clone(), problem };
         let results = results.parse::<Value>().map_err(|e| malformed(e.to_string()))?;
-        let verdict = get(&results, &["valid?"]).and_then(verdict);
+        let verdict = Validity::of_result(&results);
         let verdict = verdict.ok_or_else(|| malformed(":valid? is missing".into()))?;
         let path = folder.join("history.edn");
         let history = History::parse(&text(&path)?).map_err(|problem| ReportError::Malformed { path, problem })?;
@@ -221,9 +200,7 @@ impl Report {
             (spreads && !self.silent.is_empty(), &silent),
         ];
         for (_, gap) in gaps.into_iter().filter(|(applies, _)| *applies) {
-            if self.verdict == Verdict::Pass {
-                self.verdict = Verdict::Unknown;
-            }
+            self.verdict = self.verdict.max(Validity::Unknown);
             self.anomalies.push(gap.to_owned());
         }
     }
@@ -234,14 +211,12 @@ impl Report {
             match figure {
                 Some(_) if bound.held() => {}
                 Some(figure) => {
-                    self.verdict = Verdict::Fail;
+                    self.verdict = Validity::False;
                     let word = if strict { "not below" } else { "above" };
                     self.anomalies.push(format!("{name}: {figure:.2} is {word} {limit}"));
                 }
                 None => {
-                    if self.verdict == Verdict::Pass {
-                        self.verdict = Verdict::Unknown;
-                    }
+                    self.verdict = self.verdict.max(Validity::Unknown);
                     self.anomalies.push(format!("{name}: not measured in this run"));
                 }
             }
@@ -326,12 +301,7 @@ impl fmt::Display for Report {
             self.nodes, self.seconds, self.operations
         )?;
         writeln!(f, "Result: {}", self.verdict.word())?;
-        let valid = match self.valid {
-            Verdict::Pass => "yes",
-            Verdict::Fail => "no",
-            Verdict::Unknown => "unknown",
-        };
-        write!(f, "Consistency:   Valid: {valid}")?;
+        write!(f, "Consistency:   Valid: {}", self.valid.answer())?;
         if let Some(Values { attempted, lost, stable, .. }) = &self.values {
             let percent = |part: &i64| 100.0 * *part as f64 / (*attempted).max(1) as f64;
             write!(f, "   Lost messages: {lost} ({:.1}%)   Stable: {stable} ({:.1}%)", percent(lost), percent(stable))?;
@@ -357,7 +327,7 @@ impl fmt::Display for Report {
             };
             writeln!(f, "Bounds:        {}", bounds.iter().map(line).collect::<Vec<_>>().join("   "))?;
         }
-        if self.verdict != Verdict::Pass {
+        if self.verdict != Validity::True {
             writeln!(f, "Anomalies found: {}", self.anomalies.join("; "))?;
             if let Some(command) = &self.settings.command {
                 writeln!(f, "Reproduction:\n  {command}")?;
@@ -371,7 +341,7 @@ impl fmt::Display for Report {
 fn anomalies(results: &Value) -> Vec<String> {
     let mut found = Vec::new();
     for (name, result) in sorted_entries(results) {
-        if get(result, &["valid?"]).and_then(verdict).is_none_or(|v| v == Verdict::Pass) {
+        if Validity::of_result(result).is_none_or(|v| v == Validity::True) {
             continue;
         }
         let mut line = format!("{name}");
@@ -420,13 +390,4 @@ fn latency(folder: &Path) -> Option<Duration> {
 fn workload(folder: &Path) -> Option<String> {
     let folder = folder.canonicalize().ok()?;
     Some(folder.parent()?.file_name()?.to_string_lossy().into_owned())
-}
-
-fn verdict(edn: &Value) -> Option<Verdict> {
-    match edn {
-        Value::Bool(true) => Some(Verdict::Pass),
-        Value::Bool(false) => Some(Verdict::Fail),
-        other if is_key(other, "unknown") => Some(Verdict::Unknown),
-        _ => None,
-    }
 }

@@ -8,7 +8,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use gossip_harness::result::{RunResult, Status};
+use gossip_check::judge::Validity;
+use gossip_harness::result::RunResult;
 
 use self::batch::{Batch, Lost};
 use crate::process::{self, Exit};
@@ -33,7 +34,7 @@ static STARTING: Mutex<()> = Mutex::new(());
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The worse of the result and the exit code.
-    pub(crate) status: Status,
+    pub(crate) status: Validity,
     pub(crate) result: Option<RunResult>,
     /// Why the run did not pass.
     pub(crate) notes: Vec<String>,
@@ -45,7 +46,13 @@ pub(crate) struct Outcome {
 
 impl Outcome {
     fn without_result(note: String) -> Outcome {
-        Outcome { status: Status::Unknown, result: None, notes: vec![note], earlier: Vec::new(), is_repeatable: false }
+        Outcome {
+            status: Validity::Unknown,
+            result: None,
+            notes: vec![note],
+            earlier: Vec::new(),
+            is_repeatable: false,
+        }
     }
 }
 
@@ -138,7 +145,7 @@ impl Runner {
         }
         notes.retain(|note| !note.is_empty());
         let status = result.verdict.max(exit.status());
-        let is_repeatable = status == Status::Unknown && result.retryable && matches!(exit, Exit(Some(2 | 255)));
+        let is_repeatable = status == Validity::Unknown && result.retryable && matches!(exit, Exit(Some(2 | 255)));
         Ok(Outcome { status, result: Some(result), notes, earlier: Vec::new(), is_repeatable })
     }
 
@@ -159,7 +166,7 @@ impl Runner {
         };
         let ended = batch.execute(command, log, within);
         // A run that crashed or had a checker time out may have left threads behind, so its JVM is not used again.
-        if ended.is_ok_and(|exit| exit.status() != Status::Unknown) {
+        if ended.is_ok_and(|exit| exit.status() != Validity::Unknown) {
             self.batch = Some(batch);
         }
         Ok(ended)

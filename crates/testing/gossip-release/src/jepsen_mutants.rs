@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
 use gossip_harness::mutants::{NO_USEFUL_SEED, Planted};
-use gossip_harness::result::Status;
 use gossip_harness::schedule::{Nemesis, Planner, Shape};
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +60,7 @@ pub(crate) struct Search {
     /// Absent in the local tier, which uses three.
     pub(crate) nodes: Option<usize>,
     /// For a bug, PASS means caught and FAIL means missed.
-    pub(crate) verdict: Status,
+    pub(crate) verdict: Validity,
     /// The guarantees that a run violated.
     pub(crate) violated: Vec<String>,
     /// The checkers whose own verdict on that run was FAIL.
@@ -84,12 +84,12 @@ pub(crate) struct Search {
 
 impl Search {
     /// Adds a run to the search, and returns the run's verdict.
-    fn note(&mut self, Try { seed, outcome, seconds }: Try) -> Status {
+    fn note(&mut self, Try { seed, outcome, seconds }: Try) -> Validity {
         self.seed = Some(seed.into());
         self.seconds += seconds;
         self.reason = rows::note(&outcome.earlier, outcome.notes.clone());
         self.unknown_runs.extend(outcome.earlier);
-        if outcome.status == Status::Unknown {
+        if outcome.status == Validity::Unknown {
             self.unknown_runs.push(outcome.notes.join("; "));
         }
         if let Some(result) = outcome.result.filter(|result| !result.violated.is_empty()) {
@@ -104,23 +104,23 @@ impl Search {
     pub(crate) fn describe(&self) -> String {
         let violated = self.violated.join(" ");
         match (self.name == CONTROL, self.verdict) {
-            (true, Status::Pass) => "PASS".into(),
-            (true, Status::Fail) => format!("**FAIL** {violated}"),
-            (true, Status::Unknown) => format!("**UNKNOWN** {}", self.reason),
-            (false, Status::Pass) => violated,
-            (false, Status::Fail) if violated.is_empty() => "**missed**".into(),
-            (false, Status::Fail) if !self.silent_checkers.is_empty() => {
+            (true, Validity::True) => "PASS".into(),
+            (true, Validity::False) => format!("**FAIL** {violated}"),
+            (true, Validity::Unknown) => format!("**UNKNOWN** {}", self.reason),
+            (false, Validity::True) => violated,
+            (false, Validity::False) if violated.is_empty() => "**missed**".into(),
+            (false, Validity::False) if !self.silent_checkers.is_empty() => {
                 format!("**missed** by {} (violated: {violated})", self.silent_checkers.join(" and "))
             }
-            (false, Status::Fail) => format!("**missed** (violated: {violated})"),
-            (false, Status::Unknown) => format!("**unproven**: {}", self.reason),
+            (false, Validity::False) => format!("**missed** (violated: {violated})"),
+            (false, Validity::Unknown) => format!("**unproven**: {}", self.reason),
         }
     }
 
     fn table_row(&self) -> String {
         let Search { name, workload, nemesis, seconds, .. } = self;
         let seed = self.seed.map_or("-".into(), |seed| seed.to_string());
-        let is_caught = self.verdict == Status::Pass && name != CONTROL && !self.failed_checkers.is_empty();
+        let is_caught = self.verdict == Validity::True && name != CONTROL && !self.failed_checkers.is_empty();
         let checkers = if is_caught { self.failed_checkers.join(", ") } else { "-".into() };
         let [caught_by, checkers] = [self.describe(), checkers].map(|cell| cell.replace('\n', " ").replace('|', "/"));
         format!("| {name} | {workload} | {nemesis} | {caught_by} | {seed} | {seconds:.0} | {checkers} |\n")
@@ -128,14 +128,14 @@ impl Search {
 }
 
 /// Implements `tools/jepsen-mutants`.
-pub(crate) fn command(names: &[String]) -> Result<Status> {
+pub(crate) fn command(names: &[String]) -> Result<Validity> {
     let known: Vec<String> = plan::jepsen_mutants().map(Planted::label).chain([PROPERTIES.into()]).collect();
     for name in names {
         settings::one_of("mutant", name, &known).map_err(BadInput)?;
     }
     let searcher = Searcher::new(settings::seed("JEPSEN_MUTANT_SEED"), names)?;
     let searches = searcher.run()?;
-    Ok(searches.mutants.iter().map(|search| search.verdict).max().unwrap_or(Status::Unknown))
+    Ok(searches.mutants.iter().map(|search| search.verdict).max().unwrap_or(Validity::Unknown))
 }
 
 /// Runs the tests that must catch the planted bugs.
@@ -195,7 +195,7 @@ impl Searcher {
 
         let unproven = |bug: &Planted, reason: String| Search { reason, ..self.undecided(&bug.label(), bug) };
         let search = |runner: &mut Runner, bug: &Planted| match controls.get(&self.control_key(bug)) {
-            Some(Status::Pass) if has_seeds(bug) => self.search(runner, bug),
+            Some(Validity::True) if has_seeds(bug) => self.search(runner, bug),
             Some(&control) if has_seeds(bug) => {
                 unproven(bug, format!("the control run without a bug is {}", Verdict::Test(control).word()))
             }
@@ -239,15 +239,15 @@ impl Searcher {
             let is_caught = failed.is_some() && search.silent_checkers.is_empty();
             let is_repeatable = outcome.outcome.is_repeatable;
             let status = search.note(outcome);
-            if status == Status::Unknown && !is_repeatable {
+            if status == Validity::Unknown && !is_repeatable {
                 return search;
             }
-            if status == Status::Fail && is_caught {
-                return Search { verdict: Status::Pass, ..search };
+            if status == Validity::False && is_caught {
+                return Search { verdict: Validity::True, ..search };
             }
-            decided |= status != Status::Unknown;
+            decided |= status != Validity::Unknown;
         }
-        if decided && !process::is_interrupted() { Search { verdict: Status::Fail, ..search } } else { search }
+        if decided && !process::is_interrupted() { Search { verdict: Validity::False, ..search } } else { search }
     }
 
     fn undecided(&self, name: &str, bug: &Planted) -> Search {
@@ -256,7 +256,7 @@ impl Searcher {
             workload: bug.workload.name().into(),
             nemesis: bug.nemesis.name().into(),
             nodes: Some(self.run_of(bug).nodes),
-            verdict: Status::Unknown,
+            verdict: Validity::Unknown,
             violated: Vec::new(),
             failed_checkers: Vec::new(),
             silent_checkers: Vec::new(),

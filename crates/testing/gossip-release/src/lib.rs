@@ -22,9 +22,9 @@ mod tiers;
 use std::process::ExitCode;
 
 use clap::Parser;
+use gossip_check::judge::Validity;
 use gossip_check::report::stderr;
 use gossip_harness::cli::{BAD_ARGUMENTS, CRASH};
-use gossip_harness::result::Status;
 
 use crate::settings::{BadInput, Selection};
 
@@ -43,7 +43,7 @@ enum Cli {
     },
 }
 
-fn run(cli: Cli) -> anyhow::Result<Status> {
+fn run(cli: Cli) -> anyhow::Result<Validity> {
     match cli {
         Cli::Nightly(selection) => nightly::command(selection),
         Cli::Signoff(args) => signoff::command(args),
@@ -62,9 +62,7 @@ pub fn main() -> ExitCode {
         }
     };
     ExitCode::from(match run(cli) {
-        Ok(Status::Pass) => 0,
-        Ok(Status::Fail) => 1,
-        Ok(Status::Unknown) => 2,
+        Ok(verdict) => verdict.exit_code(),
         Err(error) => {
             stderr::line(format_args!("gossip-release: {error:#}"));
             if error.is::<BadInput>() { BAD_ARGUMENTS } else { CRASH }

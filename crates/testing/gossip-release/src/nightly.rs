@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
+use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
-use gossip_harness::result::Status;
 
 use crate::environment::{self, Checkout};
 use crate::results::{self, Results};
@@ -13,7 +13,7 @@ use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::{self, Record};
 use crate::{process, programs};
 
-pub(crate) fn command(selection: Selection) -> Result<Status> {
+pub(crate) fn command(selection: Selection) -> Result<Validity> {
     let timestamp = environment::now().replace(['-', ':'], "");
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
     let settings = Settings::read(selection, PathBuf::from(out), Purpose::Nightly)?;
@@ -35,7 +35,7 @@ pub(crate) fn read_previous(selection: &Selection) -> Result<Option<Results>, Ba
 }
 
 /// Runs the steps that the record does not have yet.
-pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<Status> {
+pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<Validity> {
     let Settings { master_seed, selection, out, .. } = record.settings;
     let mut tiers = selection.tiers.clone();
     if tiers.is_empty() {

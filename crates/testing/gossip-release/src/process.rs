@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 use serde::de::DeserializeOwned;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -23,11 +23,11 @@ pub(crate) struct Exit(pub(crate) Option<i32>);
 
 impl Exit {
     /// The verdict for this exit code. Bad arguments and crashes map to an unknown verdict.
-    pub(crate) fn status(self) -> Status {
+    pub(crate) fn status(self) -> Validity {
         match self.0 {
-            Some(0) => Status::Pass,
-            Some(1) => Status::Fail,
-            _ => Status::Unknown,
+            Some(0) => Validity::True,
+            Some(1) => Validity::False,
+            _ => Validity::Unknown,
         }
     }
 }

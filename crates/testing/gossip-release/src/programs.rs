@@ -15,6 +15,8 @@ use crate::settings::Programs;
 pub(crate) const BUILT: &str = "target/release";
 /// The folder of an archive's programs. It is in the checkout, because the control container sees nothing else.
 const UNPACKED: &str = "target/packaged";
+/// In `environment.tsv`, this separates the name of an archive from its digest.
+pub(crate) const BEFORE_DIGEST: &str = ", SHA-256 ";
 
 const NAMES: [&str; 3] = ["gossip-worker", "gossipctl", "gossip-scan"];
 
@@ -44,7 +46,7 @@ pub(crate) fn folder(programs: &Programs) -> &'static str {
 /// The entries for `environment.tsv`: the origin of the programs, and the digest of each.
 pub(crate) fn facts(programs: &Programs) -> Vec<(String, String)> {
     let origin = archive(programs).map_or(BUILT.into(), |archive| {
-        format!("{}, SHA-256 {}", archive.file_name().unwrap_or_default().display(), digest(&archive))
+        format!("{}{BEFORE_DIGEST}{}", archive.file_name().unwrap_or_default().display(), digest(&archive))
     });
     let digests = NAMES.map(|name| (format!("SHA-256 of {name}"), digest(&Path::new(folder(programs)).join(name))));
     [(environment::PROGRAMS.into(), origin)].into_iter().chain(digests).collect()

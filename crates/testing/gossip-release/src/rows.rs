@@ -3,9 +3,10 @@
 use std::fmt::Write as _;
 use std::str::FromStr;
 
+use gossip_check::judge::Validity;
 use gossip_harness::coverage;
 use gossip_harness::events::Counts;
-use gossip_harness::result::{RunResult, Status};
+use gossip_harness::result::RunResult;
 
 use crate::counts;
 use crate::settings::Tier;
@@ -19,16 +20,16 @@ pub(crate) const MAX_REPEATS: usize = 2;
 /// The note of a repeated run starts with this text, once for each earlier attempt.
 const REPEATED: &str = "repeated after an unknown verdict";
 
-/// In a note, this text precedes each substitute for a fault.
+/// In a stored note, this text precedes each substitute for a fault.
 const SUBSTITUTE: &str = "substitute: ";
 
 /// The verdict of a row.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Verdict {
     /// The verdict of a test.
-    Test(Status),
+    Test(Validity),
     /// The verdict of the search for a planted bug, which passes if the bug is caught.
-    Mutant(Status),
+    Mutant(Validity),
     /// No test caught a generated mutation, and none is known to have caught it before.
     Survived,
     /// The step cannot run on this machine.
@@ -38,12 +39,12 @@ pub(crate) enum Verdict {
 impl Verdict {
     pub(crate) fn word(self) -> &'static str {
         match self {
-            Verdict::Test(Status::Pass) => "valid",
-            Verdict::Test(Status::Unknown) => "unknown",
-            Verdict::Test(Status::Fail) => "INVALID",
-            Verdict::Mutant(Status::Pass) => "caught",
-            Verdict::Mutant(Status::Unknown) => "unproven",
-            Verdict::Mutant(Status::Fail) => "MISSED",
+            Verdict::Test(Validity::True) => "valid",
+            Verdict::Test(Validity::Unknown) => "unknown",
+            Verdict::Test(Validity::False) => "INVALID",
+            Verdict::Mutant(Validity::True) => "caught",
+            Verdict::Mutant(Validity::Unknown) => "unproven",
+            Verdict::Mutant(Validity::False) => "MISSED",
             Verdict::Survived => "survived",
             Verdict::Skipped => "skipped",
         }
@@ -51,19 +52,19 @@ impl Verdict {
 
     /// Parses a verdict. An unrecognized word means unknown.
     fn parse(word: &str) -> Verdict {
-        let statuses = [Status::Pass, Status::Unknown, Status::Fail];
+        let statuses = [Validity::True, Validity::Unknown, Validity::False];
         let mut all = statuses
             .map(Verdict::Test)
             .into_iter()
             .chain(statuses.map(Verdict::Mutant))
             .chain([Verdict::Survived, Verdict::Skipped]);
-        all.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Test(Status::Unknown))
+        all.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Test(Validity::Unknown))
     }
 
-    pub(crate) fn status(self) -> Option<Status> {
+    pub(crate) fn status(self) -> Option<Validity> {
         match self {
             Verdict::Test(status) | Verdict::Mutant(status) => Some(status),
-            Verdict::Survived => Some(Status::Pass),
+            Verdict::Survived => Some(Validity::True),
             Verdict::Skipped => None,
         }
     }
@@ -83,6 +84,8 @@ pub(crate) struct Row {
     /// See [`counts`].
     pub(crate) checks: String,
     pub(crate) note: String,
+    /// What replaced the faults that the machine cannot inject.
+    pub(crate) substitutes: Vec<String>,
     /// The command that repeats the run.
     pub(crate) command: String,
 }
@@ -100,12 +103,13 @@ impl Row {
             seconds: None,
             checks: String::new(),
             note: note.into(),
+            substitutes: Vec::new(),
             command: String::new(),
         }
     }
 
     pub(crate) fn unknown(tier: Tier, what: &str, note: impl Into<String>) -> Row {
-        Row::new(tier, what, Verdict::Test(Status::Unknown), note)
+        Row::new(tier, what, Verdict::Test(Validity::Unknown), note)
     }
 
     /// The value of each of the row's [`counts`].
@@ -127,13 +131,13 @@ impl Row {
     /// Adds the counts and the substituted faults of the row's run.
     pub(crate) fn with_result(self, result: Option<&RunResult>) -> Row {
         let Some(result) = result else { return self };
-        let substitutes = result.substitutes.iter().map(|text| format!("{SUBSTITUTE}{}", text.replace(';', ",")));
-        let note = note(&[], [self.note].into_iter().chain(substitutes));
-        Row { checks: counts::of_run(result), note, ..self }
+        Row { checks: counts::of_run(result), substitutes: result.substitutes.iter().cloned().collect(), ..self }
     }
 
-    pub(crate) fn substitutes(&self) -> impl Iterator<Item = &str> {
-        self.note.split("; ").filter_map(|part| part.strip_prefix(SUBSTITUTE))
+    /// The note as it is shown and stored.
+    pub(crate) fn full_note(&self) -> String {
+        let substitutes = self.substitutes.iter().map(|text| format!("{SUBSTITUTE}{}", text.replace(';', ",")));
+        note(&[], [self.note.clone()].into_iter().chain(substitutes))
     }
 
     /// The number of earlier attempts that had no verdict.
@@ -143,12 +147,12 @@ impl Row {
 
     /// Whether the row has a verdict other than a pass.
     pub(crate) fn is_problem(&self) -> bool {
-        self.verdict.status().is_some_and(|status| status != Status::Pass)
+        self.verdict.status().is_some_and(|status| status != Validity::True)
     }
 
     /// Whether the run saw something that no repeat may replace.
     pub(crate) fn has_finding(&self) -> bool {
-        self.verdict.status() == Some(Status::Fail) || self.value::<u64>(counts::UNEXPLAINED).is_some()
+        self.verdict.status() == Some(Validity::False) || self.value::<u64>(counts::UNEXPLAINED).is_some()
     }
 
     /// Whether both rows have the same outcome of the same run. Two different problems are never the same outcome.
@@ -166,7 +170,7 @@ impl Row {
     /// The row as an item of a list.
     pub(crate) fn describe(&self) -> String {
         let [what, nemesis, _, _, verdict, _, _, note, _] = self.cells();
-        let note = if self.note.is_empty() { String::new() } else { format!(" ({note})") };
+        let note = if self.full_note().is_empty() { String::new() } else { format!(" ({note})") };
         let what = if self.what.is_empty() { String::new() } else { format!(", {what}") };
         let nemesis = if self.nemesis.is_empty() { String::new() } else { format!(": {nemesis}") };
         format!("{verdict}: {}{what}{nemesis}{note}", self.tier.name())
@@ -175,8 +179,9 @@ impl Row {
     /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
     pub(crate) fn cells(&self) -> [String; 9] {
         let seconds = self.seconds.map(|seconds| seconds.to_string()).unwrap_or_default();
-        let Row { what, nemesis, nodes, seed, checks, note, command, .. } = self;
-        let cells: [&str; 9] = [what, nemesis, nodes, seed, self.verdict.word(), &seconds, checks, note, command];
+        let note = self.full_note();
+        let Row { what, nemesis, nodes, seed, checks, command, .. } = self;
+        let cells: [&str; 9] = [what, nemesis, nodes, seed, self.verdict.word(), &seconds, checks, &note, command];
         cells.map(
             |cell| if cell.is_empty() { "-".into() } else { cell.replace(['\t', '\n', '\r'], " ").replace('|', "/") },
         )
@@ -187,14 +192,16 @@ impl Row {
         let [tier, what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = fields[..] else {
             return Err(format!("{} fields instead of 10", fields.len()));
         };
+        let remarks: Vec<&str> = note.split("; ").filter(|part| !part.starts_with(SUBSTITUTE)).collect();
         Ok(Row {
+            substitutes: note.split("; ").filter_map(|part| part.strip_prefix(SUBSTITUTE)).map(Into::into).collect(),
             nemesis: nemesis.into(),
             nodes: nodes.into(),
             seed: seed.into(),
             seconds: seconds.parse().ok(),
             checks: checks.into(),
             command: command.into(),
-            ..Row::new(Tier::parse(tier)?, what, Verdict::parse(verdict), note)
+            ..Row::new(Tier::parse(tier)?, what, Verdict::parse(verdict), remarks.join("; "))
         })
     }
 }
@@ -236,15 +243,15 @@ pub(crate) fn total_counts<'a>(tier: Tier, rows: impl IntoIterator<Item = &'a Ro
 /// Why a run did not pass, as a short message.
 pub(crate) fn reason(result: &RunResult) -> String {
     match result.verdict {
-        Status::Pass => String::new(),
+        Validity::True => String::new(),
         _ if !result.violated.is_empty() => format!("violated: {}", result.violated.join(" ")),
         _ => result.reasons.first().cloned().unwrap_or_default(),
     }
 }
 
 /// The worst verdict. It is unknown if nothing was run.
-pub(crate) fn worst<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Status {
-    rows.into_iter().filter_map(|row| row.verdict.status()).max().unwrap_or(Status::Unknown)
+pub(crate) fn worst<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Validity {
+    rows.into_iter().filter_map(|row| row.verdict.status()).max().unwrap_or(Validity::Unknown)
 }
 
 pub(crate) fn to_tsv(rows: &[Row]) -> String {
@@ -284,7 +291,7 @@ pub(crate) fn sections(rows: &[Row]) -> String {
         for row in &rows {
             let [what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = row.cells();
             let checks = counts::abridged(&checks);
-            let verdict = if row.verdict.status() == Some(Status::Pass) { verdict } else { format!("**{verdict}**") };
+            let verdict = if row.verdict.status() == Some(Validity::True) { verdict } else { format!("**{verdict}**") };
             let command = if row.command.is_empty() { command } else { format!("`{command}`") };
             let _ = writeln!(
                 text,

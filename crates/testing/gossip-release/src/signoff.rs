@@ -9,8 +9,8 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
-use gossip_harness::result::Status;
 
 use self::document::Document;
 use crate::environment::{self, Checkout, Facts};
@@ -39,7 +39,7 @@ fn parse_version(text: &str) -> Result<String, &'static str> {
     if is_valid { Ok(text.into()) } else { Err("usage: make signoff VERSION=1.2.3") }
 }
 
-pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Status> {
+pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Validity> {
     let checkout = Checkout::read()?;
     ensure!(!checkout.has_changes, BadInput("the checkout has changes that are not committed".into()));
     let work = Path::new("target/signoff").join(&version);
@@ -77,6 +77,7 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
     let file = format!("signoff-{version}.md");
     process::create_folder(&work)?;
     process::write(&work.join(rows::FILE), &rows::to_tsv(&rows))?;
+    process::write(&work.join("signoff.json"), &format!("{:#}\n", document.to_json()))?;
     process::write(file.as_ref(), &document.to_string())?;
     stdout::line(format_args!("\n{file}: {}", Verdict::Test(document.status()).word()));
     Ok(document.status())

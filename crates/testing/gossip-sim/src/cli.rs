@@ -20,9 +20,7 @@ use crate::machine;
 use crate::reach::JUDGED;
 use crate::run::{Outcome, Plan, commit, run};
 use crate::shrink::shrink;
-use crate::sweep::{
-    LevelResult, Limit, Requirements, Verdict, has_liveness_phase, mixed, sweep, table, verdict as verdict_on,
-};
+use crate::sweep::{LevelResult, Limit, Requirements, has_liveness_phase, mixed, sweep, table, verdict as verdict_on};
 
 const BAD_ARGUMENTS: u8 = 254;
 const UNKNOWN: u8 = 2;
@@ -165,11 +163,6 @@ fn write_result(results: &[LevelResult], first_seed: u64, requirements: Requirem
     let Some(file) = std::env::var_os("SIM_RESULT_FILE").filter(|file| !file.is_empty()) else { return Ok(()) };
     let level = |level: &LevelResult| {
         let (verdict, messages) = verdict_on(std::slice::from_ref(level), requirements);
-        let verdict = match verdict {
-            Verdict::Pass => "PASS",
-            Verdict::Unknown => "UNKNOWN",
-            Verdict::Violation => "FAIL",
-        };
         let failures = level.failures.iter().map(|(plan, violation)| format!("seed {}: {violation}", plan.seed));
         json!({
             "level": level.level.to_string(), "verdict": verdict, "first_seed": first_seed, "seeds": level.seeds,
@@ -199,11 +192,7 @@ fn summary(result: &LevelResult, first: u64) -> String {
 fn print_sweep_verdict(results: &[LevelResult], requirements: Requirements) -> u8 {
     let (verdict, messages) = verdict_on(results, requirements);
     messages.iter().for_each(stdout::line);
-    match verdict {
-        Verdict::Pass => 0,
-        Verdict::Unknown => UNKNOWN,
-        Verdict::Violation => VIOLATION,
-    }
+    verdict.exit_code()
 }
 
 /// Runs seeds on the state machine alone, until one fails.

@@ -244,13 +244,11 @@ fn judged(history: &[Op]) -> (Option<Violation>, Option<String>, [u64; JUDGED.le
             return (Some(Violation::new(Rule::History("history"), problem.to_string())), None, [0; JUDGED.len()]);
         }
     };
-    let counts = JUDGED.map(|id| match &verdict.linearizability {
-        Some(found) if id == "L" => found.count,
-        _ => verdict.checks.iter().find(|check| check.id.id() == id).map_or(0, |check| check.count),
-    });
+    let counts =
+        JUDGED.map(|id| verdict.checks.iter().find(|check| check.id.id() == id).map_or(0, |check| check.count));
     let first = verdict.violations().next().map(|(id, violation)| {
         let ops: Vec<String> = violation.ops.iter().map(u64::to_string).collect();
-        Violation::new(Rule::History(id), format!("{} (ops {})", violation.message, ops.join(", ")))
+        Violation::new(Rule::History(id.id()), format!("{} (ops {})", violation.message, ops.join(", ")))
     });
     let undecided = (verdict.validity == Validity::Unknown).then(|| why_unknown(&verdict));
     (first, undecided, counts)
@@ -259,9 +257,7 @@ fn judged(history: &[Op]) -> (Option<Violation>, Option<String>, [u64; JUDGED.le
 /// Why a verdict is unknown.
 fn why_unknown(verdict: &judge::Verdict) -> String {
     let checks = verdict.checks.iter().filter(|check| check.required && check.validity == Validity::Unknown);
-    let search = verdict.linearizability.iter().filter(|found| found.validity == Validity::Unknown);
-    let notes: Vec<&str> =
-        checks.filter_map(|c| c.note.as_deref()).chain(search.filter_map(|l| l.note.as_deref())).collect();
+    let notes: Vec<&str> = checks.filter_map(|c| c.note.as_deref()).collect();
     if notes.is_empty() { "there was nothing to compare".to_owned() } else { notes.join("; ") }
 }
 

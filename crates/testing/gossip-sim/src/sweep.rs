@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
+use gossip_check::judge::Validity;
+
 use crate::call_kinds::CallKinds;
 use crate::faults::options::{Length, Level};
 use crate::invariants::Violation;
@@ -65,17 +67,6 @@ impl LevelResult {
     }
 }
 
-/// The overall result of a sweep.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
-    /// No seed failed, and all requirements were met.
-    Pass,
-    /// An invariant was never checked, or a check was undecided.
-    Unknown,
-    /// A seed failed, or the coverage does not match the fault level.
-    Violation,
-}
-
 /// A sweep's pass criteria, in addition to having no failed seeds.
 #[derive(Clone, Copy, Debug)]
 pub struct Requirements {
@@ -86,35 +77,35 @@ pub struct Requirements {
 }
 
 /// The verdict for all fault levels, with messages. A fault that occurs at a fault level that excludes it is always a violation.
-pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Verdict, Vec<String>) {
-    let mut verdict = Verdict::Pass;
+pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Validity, Vec<String>) {
+    let mut verdict = Validity::True;
     let mut messages = Vec::new();
     for level in results {
-        let mut report = |found: Verdict, text: &str, names: &[&str]| {
+        let mut report = |found: Validity, text: &str, names: &[&str]| {
             verdict = verdict.max(found);
             messages.push(format!("level {}: {text}{}", level.level, names.join(", ")));
         };
         if level.failed > 0 {
-            report(Verdict::Violation, "seeds failed", &[]);
+            report(Validity::False, "seeds failed", &[]);
         }
         let unexpected = level.coverage.foreign(level.level);
         if !unexpected.is_empty() {
-            report(Verdict::Violation, "faults occurred that this level excludes: ", &unexpected);
+            report(Validity::False, "faults occurred that this level excludes: ", &unexpected);
         }
         let missing = level.coverage.missing(level.level);
         if !missing.is_empty() && requirements.coverage {
-            report(Verdict::Violation, "never reached: ", &missing);
+            report(Validity::False, "never reached: ", &missing);
         }
         let unjudged = level.unjudged();
         if !unjudged.is_empty() && requirements.judged {
-            report(Verdict::Unknown, "UNKNOWN, the history checker never checked ", &unjudged);
+            report(Validity::Unknown, "UNKNOWN, the history checker never checked ", &unjudged);
         }
         let failing = level.call_kinds.never_successful();
         if !failing.is_empty() {
-            report(Verdict::Unknown, "UNKNOWN, these calls never succeeded: ", &failing);
+            report(Validity::Unknown, "UNKNOWN, these calls never succeeded: ", &failing);
         }
         if level.undecided > 0 {
-            report(Verdict::Unknown, "UNKNOWN, the history checker could not decide on some seeds", &[]);
+            report(Validity::Unknown, "UNKNOWN, the history checker could not decide on some seeds", &[]);
         }
     }
     (verdict, messages)

@@ -1,7 +1,7 @@
 mod narrow_links;
 
+use crate::guarantees::Invariant;
 use crate::history::{Op, number, read_str};
-use crate::invariants::Invariant;
 use crate::judge::{Options, Starvation, Validity, Verdict, judge};
 
 const MS: i64 = 1_000_000;

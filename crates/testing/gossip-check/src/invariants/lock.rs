@@ -148,7 +148,7 @@ mod tests {
         for set in ["[1 4 5]", "[2 4 5]"] {
             let ops = crate::history::read_str(&CORRECT.replace("[1 2 4 5]", set)).unwrap();
             let facts = super::Facts::new(&ops, None).unwrap();
-            assert_eq!(super::S2.check(&facts).violations[0].ops, [3, 4, 11], "{set}");
+            assert_eq!(crate::invariants::check(super::S2, &facts).unwrap().violations[0].ops, [3, 4, 11], "{set}");
         }
     }
 

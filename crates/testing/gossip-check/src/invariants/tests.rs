@@ -33,7 +33,7 @@ fn leaf(shard: &str, state: &str, start: Option<&str>, end: Option<&str>) -> Val
 #[test]
 fn nothing_to_check_is_unknown() {
     let verdict = judge(&[], &Options::default()).unwrap();
-    assert_eq!(verdict.checks.len(), 10);
+    assert!([S1, S2, S3, S4, S5, S6, S7, S8, S9, G1, L].iter().all(|&id| verdict.check(id).is_some()));
     assert!(verdict.checks.iter().all(|c| c.validity == Validity::Unknown && c.count == 0));
     assert_eq!(verdict.validity, Validity::Unknown);
 }
@@ -235,8 +235,9 @@ fn failed_fault_does_not_count() {
 pub(super) fn messages(history: &str) -> Vec<String> {
     let ops = crate::history::read_str(history).unwrap();
     let facts = crate::facts::Facts::new(&ops, None).unwrap();
-    let of = |id: super::Invariant| {
-        id.check(&facts).violations.into_iter().map(move |found| format!("{id} {}", found.message))
+    let of = |&id: &Invariant| {
+        let tally = super::check(id, &facts).unwrap_or_default();
+        tally.violations.into_iter().map(move |found| format!("{id} {}", found.message))
     };
-    super::Invariant::CATALOGUE.into_iter().flat_map(of).collect()
+    Invariant::ALL.iter().flat_map(of).collect()
 }

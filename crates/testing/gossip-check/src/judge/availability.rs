@@ -7,8 +7,8 @@ use crate::availability::{Availability, Writes};
 use crate::facts::Facts;
 use crate::facts::healing::Healing;
 use crate::findings::Tally;
+use crate::guarantees::Invariant::{A1, A2, A3, A4, A5, Errors};
 use crate::history::{self, Call, HistoryError};
-use crate::invariants::Invariant::{A1, A2, A3, A4, A5, Errors};
 use crate::invariants::{a1, a2, a3, a4, a5, errors};
 
 pub(super) fn check(

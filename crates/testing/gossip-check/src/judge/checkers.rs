@@ -1,52 +1,68 @@
 //! The verdicts of several independent checkers of one history.
 
-use super::{Doubt, Validity, Verdict, Violation, finish};
-use crate::findings::Tally;
-use crate::invariants::Invariant;
+use serde::{Deserialize, Serialize};
 
-/// One checker's own verdict.
-#[derive(Clone, Debug, PartialEq, Eq)]
+use super::{Check, Doubt, Validity, Verdict, Violation, finish};
+use crate::findings::Tally;
+use crate::guarantees::Invariant;
+
+/// Where a checker's verdict comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Source {
+    /// This crate. Its findings are already in [`Verdict::checks`].
+    Model,
+    /// A check of the running nodes. If it fails, a result lists its name beside the violated guarantees.
+    #[default]
+    Cluster,
+    /// Another checker of the history.
+    History,
+}
+
+/// One checker's own verdict. A local run stores those of [`Source::Cluster`].
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Checker {
     /// The checker's name, for example `Knossos`.
     pub name: String,
+    #[serde(skip)]
+    pub source: Source,
+    /// The guarantee whose row is no better than this verdict.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guarantee: Option<Invariant>,
+    #[serde(rename = "verdict")]
     pub validity: Validity,
     /// The kind of finding, if the result is unknown.
+    #[serde(skip)]
     pub doubt: Doubt,
     /// A summary of the checks, or the reason for an unknown result.
     pub detail: String,
 }
 
 impl Checker {
-    /// Whether this checker has failed, and its detail has this id between colons, as in `entry 7: S2: …`.
-    fn reports(&self, id: &str) -> bool {
-        self.validity == Validity::False && self.detail.split(": ").any(|part| part == id)
+    /// The verdict of a check of the running nodes.
+    pub fn new(name: &str, validity: Validity, detail: String) -> Self {
+        let name = name.to_owned();
+        Checker { name, source: Source::Cluster, guarantee: None, validity, doubt: Doubt::Unexplained, detail }
     }
 }
 
 impl Verdict {
     /// This crate's verdict on the responses, as an entry in the list of checkers.
-    pub fn own_checker(&self) -> Option<Checker> {
-        let found = self.linearizability.as_ref()?;
-        let validity = if self.violations().next().is_some() { Validity::False } else { found.validity };
-        let doubt = if found.note.is_some() { Doubt::Unexplained } else { Doubt::TooLittleEvidence };
-        Some(Checker { name: found.checker.clone(), validity, doubt, detail: format!("{} responses", found.count) })
+    pub fn own_checker(&self) -> Checker {
+        let Check { validity, doubt, count, .. } = *self.linearizability();
+        let validity = if self.violations().next().is_some() { Validity::False } else { validity };
+        let name = if self.is_replayed { "replay" } else { "wgl" };
+        Checker { source: Source::Model, doubt, ..Checker::new(name, validity, format!("{count} responses")) }
     }
 
-    /// Adds another checker's violation to the check with this id, or else to [`Invariant::Workload`].
-    pub fn add_violation(&mut self, id: &str, mut violation: Violation) {
-        if let Some(search) = self.linearizability.as_mut().filter(|_| id == "L") {
-            search.validity = Validity::False;
-            search.anomalies.push(violation);
-        } else if let Some(check) = self.checks.iter_mut().find(|check| check.id.id() == id) {
+    /// Adds another checker's violation. Its invariant gets a check if it had none.
+    pub fn add_violation(&mut self, id: Invariant, violation: Violation) {
+        if let Some(check) = self.checks.iter_mut().find(|check| check.id == id) {
             check.validity = Validity::False;
             check.violations.push(violation);
             check.count = check.count.max(check.violations.len() as u64);
         } else {
-            if self.check(Invariant::Workload).is_none() {
-                self.checks.push(finish(Invariant::Workload, Tally::default(), true, None));
-            }
-            violation.message = format!("{id}: {}", violation.message);
-            self.add_violation(Invariant::Workload.id(), violation);
+            self.checks.push(finish(id, Tally { count: 1, violations: vec![violation] }, true, None));
+            self.checks.sort_by_key(|check| check.id);
         }
         self.decide();
     }
@@ -55,9 +71,8 @@ impl Verdict {
     /// guarantee fails if a checker reports it as violated.
     #[must_use]
     pub fn with_checkers(mut self, checkers: Vec<Checker>) -> Self {
-        let ids: Vec<&str> = self.checks.iter().map(|check| check.id.id()).chain(["L"]).collect();
-        for id in ids {
-            if let Some(checker) = checkers.iter().find(|checker| checker.reports(id))
+        for checker in checkers.iter().filter(|checker| checker.validity == Validity::False) {
+            if let Some(id) = checker.guarantee
                 && self.violations().all(|(violated, _)| violated != id)
             {
                 let message = format!("found by the checker {}", checker.name);

@@ -3,7 +3,8 @@
 use super::{Check, Options, Validity, finish};
 use crate::facts::Facts;
 use crate::findings::Tally;
-use crate::invariants::{Invariant, g2};
+use crate::guarantees::Invariant;
+use crate::invariants::g2;
 
 pub(super) fn check(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Check {
     let g2::Outcome { late, has_compared, backwards, false_deaths } = g2::check(facts, bounds, &|_, _| 0);

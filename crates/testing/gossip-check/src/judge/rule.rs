@@ -6,15 +6,16 @@
 //! | something unexplained | at best UNKNOWN, and no repeat clears it |
 //! | too little evidence | UNKNOWN, and the run may be repeated |
 
-use super::{Validity, Verdict};
-use crate::invariants::Invariant;
+use super::{Source, Validity, Verdict};
+use crate::guarantees::Invariant;
 
 /// Why a result is unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
     /// The run saw nothing wrong, but did not test what it should.
     TooLittleEvidence,
     /// The run saw something that may be a fault of the service.
+    #[default]
     Unexplained,
 }
 
@@ -29,6 +30,10 @@ pub struct Diagnostics {
     pub missing_evidence: Vec<String>,
     /// Measurements. They do not affect the verdict.
     pub notes: Vec<String>,
+    /// Why the tier ran no scan.
+    pub scan_skipped: Option<String>,
+    /// The machine's disk or another resource was exhausted.
+    pub out_of_resources: bool,
 }
 
 impl Verdict {
@@ -39,11 +44,7 @@ impl Verdict {
         for check in self.checks.iter().filter(|check| check.required && is_unknown(check.validity, check.doubt)) {
             lines.push(format!("{} unknown: {}", check.id, check.note.as_deref().unwrap_or("nothing to check")));
         }
-        let own = self.linearizability.as_ref();
-        if let Some(found) = own.filter(|found| is_unknown(found.validity, Doubt::Unexplained)) {
-            lines.extend(found.note.iter().map(|note| format!("L unknown: {note}")));
-        }
-        let others = self.checkers.iter().filter(|checker| own.is_none_or(|own| own.checker != checker.name));
+        let others = self.checkers.iter().filter(|checker| checker.source != Source::Model);
         for checker in others.filter(|checker| is_unknown(checker.validity, checker.doubt)) {
             lines.push(format!("{} unknown: {}", checker.name, checker.detail));
         }
@@ -66,7 +67,7 @@ impl Verdict {
     /// Sets the validity from the findings. Call it after adding any.
     pub(super) fn decide(&mut self) {
         let has_violation = self.violations().next().is_some()
-            || self.linearizability.as_ref().is_some_and(|found| found.validity == Validity::False)
+            || self.linearizability().validity == Validity::False
             || self.checkers.iter().any(|checker| checker.validity == Validity::False)
             || !self.diagnostics.system.is_empty();
         self.validity = if has_violation {
@@ -85,6 +86,8 @@ impl Verdict {
         self.diagnostics.harness.extend(diagnostics.harness);
         self.diagnostics.missing_evidence.extend(diagnostics.missing_evidence);
         self.diagnostics.notes.extend(diagnostics.notes);
+        self.diagnostics.scan_skipped = diagnostics.scan_skipped.or(self.diagnostics.scan_skipped);
+        self.diagnostics.out_of_resources |= diagnostics.out_of_resources;
         self.decide();
         if self.validity == Validity::False {
             self.withdraw_durability();

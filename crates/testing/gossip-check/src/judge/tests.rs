@@ -17,7 +17,7 @@ fn verdict(history: &str, starved: bool) -> (Validity, Vec<&'static str>) {
     let verdict = judge(&history::read_str(history).unwrap(), &options).unwrap();
     let explained = verdict.checks.iter().any(|check| check.note.as_ref().is_some_and(|note| note.contains(STARVED)));
     assert!(verdict.validity != Validity::Unknown || explained, "{verdict:?}");
-    (verdict.validity, verdict.violations().map(|(id, _)| id).collect())
+    (verdict.validity, verdict.violations().map(|(id, _)| id.id()).collect())
 }
 
 fn view(version: u32, time: u64) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::events::{Event, Kind};
 use crate::findings::{Broken, Rollback};
+use crate::guarantees::Invariant::{L, S1, S8};
 use crate::history::{Value, seconds};
 
 /// Finds the places at which the log went back: a new write got an entry although that one, or a later one, had been
@@ -29,7 +30,7 @@ pub(super) fn rollbacks(events: &[Event<'_>]) -> Vec<Rollback> {
             last.index, event.index
         );
         let since = lost.values().map(|event| event.from).fold(i64::MAX, i64::min);
-        rollbacks.push(Rollback { since, loss: Broken::new("S8", what, [last.call, event.call]) });
+        rollbacks.push(Rollback { since, loss: Broken::new(S8, what, [last.call, event.call]) });
     }
     rollbacks
 }
@@ -45,7 +46,7 @@ pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
     let mut slowest: Option<(f64, &Event<'_>)> = None;
     for event in events.iter().filter(|event| !is_stale(event)) {
         if let Some(before) = latest.filter(|before| event.to < before.from) {
-            let id = if before.is_read() || event.is_read() { "S8" } else { "L" };
+            let id = if before.is_read() || event.is_read() { S8 } else { L };
             let what = format!("entry {} was answered before entry {} was requested", event.index, before.index);
             found.push(Broken::new(id, what, [before.call, event.call]));
         }
@@ -57,14 +58,14 @@ pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
         }
         if let Some(before) = mutation.filter(|before| before.index == event.index) {
             let what = format!("entry {} is in the responses to two different calls", event.index);
-            found.push(Broken::new("L", what, [before.call, event.call]));
+            found.push(Broken::new(L, what, [before.call, event.call]));
         }
         mutation = Some(event);
         let Some(clock) = event.clock else { continue };
         if let Some((newest, before)) = newest.filter(|(newest, _)| clock < *newest) {
             let (from, to, by) = (before.index, event.index, (newest - clock) as f64 / 1e3);
             let what = format!("the lease clock goes backwards from entry {from} to entry {to}, by {by:.3} s");
-            found.push(Broken::new("S1", what, [before.call, event.call]));
+            found.push(Broken::new(S1, what, [before.call, event.call]));
         }
         newest = newest.filter(|(newest, _)| *newest > clock).or(Some((clock, event)));
         if !rates_are_sane {
@@ -80,7 +81,7 @@ pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
                 clock.saturating_sub(before.clock.unwrap_or(0)) as f64 / 1e3,
                 seconds(event.to.saturating_sub(before.from))
             );
-            found.push(Broken::new("S1", what, [before.call, event.call]));
+            found.push(Broken::new(S1, what, [before.call, event.call]));
         }
         if slowest.is_none_or(|(slowest, _)| ahead(event.from) < slowest) {
             slowest = Some((ahead(event.from), event));

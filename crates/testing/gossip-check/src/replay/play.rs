@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use super::events::{Event, Kind, natural};
 use crate::facts::is_grant;
+use crate::guarantees::Invariant::{S4, S8};
 use crate::history::{Call, Name, Value, name};
 use crate::service::{Checked, Id, Logged, Mismatch, Moment, Response, Run, Service, record, same, wrong};
 
@@ -86,17 +87,17 @@ pub(super) fn listed<'a>(event: &Event<'a>) -> impl Iterator<Item = (Name<'a>, &
 pub(super) fn check_names(run: &Run, event: &Event<'_>) -> Checked {
     let mut names = HashSet::new();
     if let Some((repeated, _)) = listed(event).find(|(name, _)| !names.insert(name.clone())) {
-        return wrong("S4", format!("the response lists {repeated} twice"));
+        return wrong(S4, format!("the response lists {repeated} twice"));
     }
     match run.shards.keys().find(|name| !names.contains(&name[..])) {
-        Some(missing) => wrong("S4", format!("the response does not list {missing}")),
+        Some(missing) => wrong(S4, format!("the response does not list {missing}")),
         None => Ok(()),
     }
 }
 
 pub(super) fn check_record(service: &mut Service, run: &Id, name: &str, seen: &Value) -> Checked {
     learn_deadline(service, run, name, seen);
-    let Some(shard) = service.shard(run, name) else { return wrong("S4", format!("{name} was never created")) };
+    let Some(shard) = service.shard(run, name) else { return wrong(S4, format!("{name} was never created")) };
     same(&record(name, shard), seen).map_err(|why| Mismatch { what: format!("{name}: {}", why.what), ..why })
 }
 
@@ -104,12 +105,12 @@ fn absent(call: &Call<'_>, expected: &str) -> Checked {
     if call.reason().as_deref() == Some(expected) {
         return Ok(());
     }
-    wrong("S8", format!("its target does not exist, so the read must be rejected with {expected}"))
+    wrong(S8, format!("its target does not exist, so the read must be rejected with {expected}"))
 }
 
 fn present(call: &Call<'_>) -> Checked {
     if call.ok() {
         return Ok(());
     }
-    wrong("S8", format!("a read was rejected with {}, but its target exists", call.reason().unwrap_or_default()))
+    wrong(S8, format!("a read was rejected with {}, but its target exists", call.reason().unwrap_or_default()))
 }

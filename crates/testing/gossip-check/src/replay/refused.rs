@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use super::events::unheard;
 use crate::findings::Broken;
+use crate::guarantees::Invariant::L;
 use crate::history::{Call, name};
 
 /// The recorder attaches an effect to the first call with its op id, so any call with that op id may explain it.
@@ -17,6 +18,6 @@ pub(super) fn check(calls: &[Call<'_>], found: &mut Vec<Broken>) {
     let possible: HashSet<_> = (0..calls.len()).filter(|&at| calls[at].ok() || calls[at].open()).map(key).collect();
     for (at, index) in effects.into_iter().filter(|(at, _)| !possible.contains(&key(*at))) {
         let what = format!("the call took effect in entry {index}, although every attempt definitely failed");
-        found.push(Broken::new("L", what, [&calls[at]]));
+        found.push(Broken::new(L, what, [&calls[at]]));
     }
 }

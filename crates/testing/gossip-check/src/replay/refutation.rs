@@ -15,6 +15,7 @@ use super::events::Event;
 use super::unanswered::{RunLog, Unanswered};
 use crate::facts::is_run_end;
 use crate::findings::Broken;
+use crate::guarantees::Invariant::S3;
 use crate::history::Call;
 use crate::progress::Progress;
 use crate::service::{Id, Mismatch, Mutation, Service};
@@ -97,15 +98,15 @@ impl<'a> LastChanges<'a> {
         let shard = event.shard().map(Id::from).or(suspect);
         let of_run = self.0.get(&(event.run.clone(), None));
         let of_shard = self.0.get(&(event.run.clone(), shard));
-        let run_end = of_run.filter(|call| why.id == "S3" && is_run_end(call.f()));
+        let run_end = of_run.filter(|call| why.id == S3 && is_run_end(call.f()));
         let earlier = run_end.or(of_shard).or(of_run);
         let what = format!("entry {}, {} in {}: {}", event.index, event.call.f(), event.run, why.what);
         let mut broken = Broken::new(why.id, what, [event.call]);
         // The offending op must stay the last. If the earlier call's response arrived after it, its invocation stands
         // for it.
         let ops = earlier.into_iter().flat_map(|call| call.completion.into_iter().chain([call.invoke]));
-        let before = ops.map(|op| op.index).find(|index| *index < broken.ops[0]);
-        broken.ops.splice(..0, before);
+        let before = ops.map(|op| op.index).find(|index| *index < broken.violation.ops[0]);
+        broken.violation.ops.splice(..0, before);
         broken
     }
 }

@@ -1,8 +1,9 @@
 //! `results.edn`: the machine-readable verdict.
 
 use super::RunInfo;
+use crate::guarantees::Invariant;
 use crate::history::{Map, Value};
-use crate::judge::{Check, Checker, Doubt, Linearizability, Validity, Verdict, Violation};
+use crate::judge::{Check, Checker, Doubt, Validity, Verdict, Violation};
 
 /// The verdict with its run as EDN, in the shape of Jepsen's results: `:valid?` at every level, `:checks` by id.
 pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
@@ -34,11 +35,10 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
             .longest_outage()
             .map(|outage| (":longest-outage-s", Value::from(outage.length() as f64 / 1e9).to_string())),
     );
-    let checks: Vec<String> = verdict.checks.iter().map(|c| format!(":{} {}", c.id, check(c))).collect();
+    let invariants = verdict.checks.iter().filter(|check| check.id != Invariant::L);
+    let checks: Vec<String> = invariants.map(|c| format!(":{} {}", c.id, check(c))).collect();
     lines.push((":checks", format!("{{{}}}", checks.join("\n          "))));
-    if let Some(found) = &verdict.linearizability {
-        lines.push((":linearizability", linearizability(found).to_string()));
-    }
+    lines.push((":linearizability", linearizability(verdict).to_string()));
     if !verdict.checkers.is_empty() {
         lines.push((":checkers", Value::Vec(verdict.checkers.iter().map(checker).collect()).to_string()));
     }
@@ -61,7 +61,7 @@ fn count(n: u64) -> Value {
 fn check(check: &Check) -> Value {
     let mut map = Value::Map(Map::new())
         .with("valid?", valid(check.validity))
-        .with("name", check.name)
+        .with("name", check.id.title())
         .with("checks", count(check.count))
         .with("required?", check.required)
         .with("violations", violations(&check.violations));
@@ -85,11 +85,12 @@ fn violations(violations: &[Violation]) -> Value {
     Value::Vec(violations.iter().map(one).collect())
 }
 
-fn linearizability(found: &Linearizability) -> Value {
+fn linearizability(verdict: &Verdict) -> Value {
+    let found = verdict.linearizability();
     let map = Value::Map(Map::new())
         .with("valid?", valid(found.validity))
-        .with("checker", found.checker.as_str())
-        .with("anomalies", violations(&found.anomalies));
+        .with("checker", verdict.own_checker().name)
+        .with("anomalies", violations(&found.violations));
     match &found.note {
         Some(note) => map.with("note", note.as_str()),
         None => map,

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use crate::facts::leaders::terms;
 use crate::faults::spans::{Span, spans};
+use crate::guarantees::Invariant;
 use crate::history::{Op, seconds};
-use crate::judge::{Validity, Verdict, Violation};
+use crate::judge::{Source, Validity, Verdict, Violation};
 
 /// A fault that ended at most this long before a violation's first op is shown with it, in nanoseconds.
 const NEARBY: i64 = 2_000_000_000;
@@ -29,7 +30,7 @@ pub(super) struct Failure<'v> {
 pub(super) struct Instance<'v> {
     /// The position in [`Verdict::violations`].
     pub(super) number: usize,
-    pub(super) id: &'static str,
+    pub(super) id: Invariant,
     pub(super) violation: &'v Violation,
 }
 
@@ -54,16 +55,13 @@ pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
     let mut violations: Vec<_> = verdict.violations().enumerate().collect();
     violations.sort_by_key(|(_, (_, violation))| (violation.ops.is_empty(), violation.time));
     let violations = violations.into_iter().map(|(number, (id, violation))| {
-        let name =
-            verdict.checks.iter().find(|check| check.id.id() == id).map_or("Linearizability", |check| check.name);
-        single(format!("{id} {name}"), &violation.message, Some(Instance { number, id, violation }))
+        single(format!("{id} {}", id.title()), &violation.message, Some(Instance { number, id, violation }))
     });
     let (losses, violations): (Vec<_>, Vec<_>) = violations.partition(|failure| is_loss(verdict, failure));
     let (consequences, violations): (Vec<_>, Vec<_>) =
         violations.into_iter().partition(|failure| follows_from_loss(verdict, failure));
     let consequences = consequences.iter().map(|_| single("Consequences".to_owned(), CONSEQUENCES, None));
-    let own = verdict.own_checker().map(|own| own.name);
-    let others = verdict.checkers.iter().filter(|checker| Some(&checker.name) != own.as_ref());
+    let others = verdict.checkers.iter().filter(|checker| checker.source != Source::Model);
     let of_checkers = others
         .filter(|checker| checker.validity == Validity::False)
         .map(|checker| single(format!("Checker {}", checker.name), &checker.detail, None));
@@ -80,7 +78,7 @@ pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
 }
 
 fn is_loss(verdict: &Verdict, failure: &Failure<'_>) -> bool {
-    verdict.rollbacks.iter().any(|rollback| rollback.loss.message == failure.message)
+    verdict.rollbacks.iter().any(|rollback| rollback.loss.violation.message == failure.message)
 }
 
 /// Once the log has gone back, even the nodes' applied indexes contradict earlier responses.

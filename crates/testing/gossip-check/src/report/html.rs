@@ -12,13 +12,14 @@ use std::fmt::Write as _;
 
 use super::availability::longest_outage;
 use super::failures::{Failure, Instance, circumstances, failures};
-use super::properties::{Row, properties};
+use super::properties::properties;
 use super::text::{counts, op_line};
 use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
 use crate::availability::{Availability, Recovery};
 use crate::facts::Facts;
 use crate::faults::spans::spans;
+use crate::guarantees::Invariant;
 use crate::history::{Op, seconds};
 use crate::judge::{Verdict, Violation};
 use crate::periods::Periods;
@@ -39,7 +40,7 @@ pub struct NodeLog {
     pub lines: Vec<(i64, String)>,
 }
 
-type Found<'v> = Vec<(&'static str, &'v Violation)>;
+type Found<'v> = Vec<(Invariant, &'v Violation)>;
 
 /// Renders the page. Of an ill-formed history, it shows the part before the first wrong op.
 pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
@@ -156,10 +157,10 @@ fn checks(verdict: &Verdict) -> String {
     let mut out = "<h2>Invariants</h2>\n<table>\n<tr><th>Invariant<th>Status<th>Checks<th>Note\n".to_owned();
     for rows in properties(verdict) {
         out.push_str("<tbody>\n");
-        for Row { title, status, count, note } in rows {
-            let (word, note) = (status.word(), escape(&note));
-            let _ =
-                writeln!(out, "<tr><td>{title}<td class=\"{word}\">{word}<td class=n>{count}<td><small>{note}</small>");
+        for row in rows {
+            let word = row.word();
+            let _ = write!(out, "<tr><td>{}<td class=\"{word}\">{word}", row.property.title());
+            let _ = writeln!(out, "<td class=n>{}<td><small>{}</small>", row.count, escape(&row.note));
         }
     }
     out + "</table>\n"
@@ -199,7 +200,7 @@ fn articles(failures: &[Failure<'_>], verdict: &Verdict, ops: &[Op], logs: &[Nod
     out
 }
 
-fn article(n: usize, id: &str, violation: &Violation, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
+fn article(n: usize, id: Invariant, violation: &Violation, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
     let mut out = format!("<article id=violation-{n}>\n<p><b>{id}</b> {}</p>\n", escape(&violation.message));
     let offending = violation.ops.last();
     let trace = failing_trace(ops, verdict, id, violation);

@@ -1,10 +1,8 @@
 use super::*;
+use crate::guarantees::Invariant;
 use crate::history::{Op, OpType, Value, read_str};
-use crate::invariants::Invariant;
 use crate::invariants::build::*;
-use crate::judge::{
-    Checker, Diagnostics, Doubt, Linearizability, Options, RequiredEvent, Validity, Verdict, Violation, judge,
-};
+use crate::judge::{Checker, Diagnostics, Options, RequiredEvent, Validity, Verdict, Violation, judge};
 
 pub(super) fn run() -> RunInfo {
     RunInfo {
@@ -37,14 +35,7 @@ fn bad() -> Vec<Op> {
 }
 
 fn judged(ops: &[Op]) -> Verdict {
-    let found = Linearizability {
-        validity: Validity::False,
-        checker: "wgl".to_owned(),
-        count: 1,
-        anomalies: vec![],
-        note: None,
-    };
-    Verdict { linearizability: Some(found), ..judge(ops, &Options::default()).unwrap() }
+    judge(ops, &Options::default()).unwrap()
 }
 
 fn lines(ops: &[Op]) -> Vec<String> {
@@ -84,11 +75,11 @@ fn row(report: &str, title: &str) -> String {
 #[test]
 fn every_report_lists_the_eight_properties() {
     let ops = bad();
-    let notes = vec!["scan not checked: the nodes share no folder".to_owned()];
-    let verdict = judged(&ops).with_diagnostics(Diagnostics { notes, ..Diagnostics::default() });
+    let scan_skipped = Some("the nodes share no folder".to_owned());
+    let verdict = judged(&ops).with_diagnostics(Diagnostics { scan_skipped, ..Diagnostics::default() });
     let (report, page) = (text(&run(), &verdict, &ops), html(&run(), &verdict, &ops, &[]));
     for (title, start) in [
-        ("Linearizability (L)", "FAIL|1|"),
+        ("Linearizability (L)", "FAIL|4|"),
         ("Fences and exclusivity (S1, S2)", "FAIL|2|"),
         ("Gossip convergence (G1)", "not checked|0|the history has no gossip views"),
         ("Gossip speed, O(log n) (G2)", "not checked|0|no bound applies"),
@@ -174,7 +165,7 @@ fn trace_includes_the_calls_needed_to_reproduce_the_violation() {
     let ops = history(&steps);
     let verdict = judge(&ops, &Options::default()).unwrap();
     let violation = &verdict.check(Invariant::S7).unwrap().violations[0];
-    let trace = failing_trace(&ops, &verdict, "S7", violation);
+    let trace = failing_trace(&ops, &verdict, Invariant::S7, violation);
     assert!(trace.fails_alone);
     assert_eq!(
         trace.ops.iter().step_by(2).map(|op| op.f.as_str()).collect::<Vec<_>>(),
@@ -207,8 +198,7 @@ fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
     verdict.checks[0].violations = vec![found("shard s7: two holders".into(), 9)];
     verdict.checks[0].violations.extend((2..500).rev().map(|n| found(format!("the clock runs ahead at entry {n}"), n)));
     let system = ["n1 ended by itself", "n2.log:7: disk error", "n3 ended by itself"].map(str::to_owned).into();
-    let elle =
-        Checker { name: "Elle".into(), validity: Validity::False, doubt: Doubt::Unexplained, detail: "a cycle".into() };
+    let elle = Checker::new("Elle", Validity::False, "a cycle".into());
     let verdict = verdict.with_checkers(vec![elle]).with_diagnostics(Diagnostics { system, ..Diagnostics::default() });
     let report = text(&run(), &verdict, &ops);
     let summary = report.lines().skip_while(|line| *line != "What failed:").skip(1).take_while(|line| !line.is_empty());
@@ -231,14 +221,15 @@ fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
 
 #[test]
 fn a_guarantee_fails_if_another_checker_reports_it() {
-    let fences = |validity, detail: &str| {
-        let checker = Checker { name: "contract".into(), validity, doubt: Doubt::Unexplained, detail: detail.into() };
+    let fences = |validity, guarantee| {
+        let checker = Checker { guarantee, ..Checker::new("contract", validity, "entry 320: S2: text".into()) };
         let verdict = judge(&[], &Options::default()).unwrap().with_checkers(vec![checker]);
         row(&text(&run(), &verdict, &[]), "Fences")
     };
-    assert!(fences(Validity::False, "renew at entry 320: S2: the call succeeded").starts_with("FAIL"));
-    assert!(!fences(Validity::False, "renew of S2 at entry 320: S3: the call succeeded").starts_with("FAIL"));
-    assert!(!fences(Validity::True, "S2: 51 checks").starts_with("FAIL"));
+    assert!(fences(Validity::False, Some(Invariant::S2)).starts_with("FAIL"));
+    assert!(fences(Validity::Unknown, Some(Invariant::S2)).starts_with("UNKNOWN"));
+    assert!(fences(Validity::True, Some(Invariant::S2)).starts_with("not checked"));
+    assert!(fences(Validity::False, Some(Invariant::S3)).starts_with("not checked"));
 }
 
 #[test]
@@ -280,7 +271,7 @@ fn trace_omits_unneeded_indeterminate_calls() {
     let ops = history(&steps);
     let verdict = judge(&ops, &Options::default()).unwrap();
     let violation = &verdict.check(Invariant::S7).unwrap().violations[0];
-    let trace = failing_trace(&ops, &verdict, "S7", violation);
+    let trace = failing_trace(&ops, &verdict, Invariant::S7, violation);
     assert!(trace.fails_alone);
     let fs: Vec<&str> = trace.ops.iter().filter(|op| op.typ == OpType::Invoke).map(|op| op.f.as_str()).collect();
     assert_eq!(fs, ["acquire", "read-shard"]);
@@ -293,12 +284,7 @@ fn a_failed_run_never_reports_zero_anomalies() {
     assert!(text(&run(), &verdict, &ops).contains("Anomalies: 0"));
     let diagnostics = Diagnostics { system: vec!["n1 crashed".into(), "n2 crashed".into()], ..Diagnostics::default() };
     assert!(text(&run(), &verdict.clone().with_diagnostics(diagnostics), &ops).contains("Anomalies: 2"));
-    let knossos = Checker {
-        name: "Knossos".into(),
-        validity: Validity::False,
-        doubt: Doubt::Unexplained,
-        detail: "3 <shards>".into(),
-    };
+    let knossos = Checker::new("Knossos", Validity::False, "3 <shards>".into());
     let verdict = verdict.with_checkers(vec![knossos]);
     let report = text(&run(), &verdict, &ops);
     for line in ["Result: FAIL", "Anomalies: 1", "Checkers:\n  Knossos        FAIL     3 <shards>\n"] {

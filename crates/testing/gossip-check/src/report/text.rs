@@ -4,11 +4,12 @@ use std::fmt::Write as _;
 
 use super::availability::{longest_outage, recoveries};
 use super::failures::{Failure, Instance, circumstances, failures};
-use super::properties::{Row, properties};
+use super::properties::properties;
 use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
+use crate::guarantees::Invariant;
 use crate::history::{Op, OpType, Value, name, seconds};
-use crate::judge::{Checker, Linearizability, Validity, Verdict, Violation};
+use crate::judge::{Checker, Validity, Verdict, Violation};
 
 /// The widths of the header's first two columns.
 const HEAD: [usize; 2] = [20, 23];
@@ -28,9 +29,7 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let failures = failures(verdict);
     lines.extend(what_failed(&failures, ops));
     lines.extend(traces(&failures, verdict, ops));
-    if let Some(found) = &verdict.linearizability {
-        lines.extend(linearizability(found, verdict.anomalies()));
-    }
+    lines.extend(linearizability(verdict));
     lines.extend(checkers(&verdict.checkers));
     lines.extend(table(verdict));
     lines.push(longest_outage(&verdict.availability));
@@ -98,16 +97,13 @@ fn column(text: &str, width: usize) -> String {
     format!("{:<width$}", format!("{text}  "))
 }
 
-fn linearizability(found: &Linearizability, anomalies: usize) -> Vec<String> {
-    let valid = match found.validity {
-        Validity::True => "yes",
-        Validity::Unknown => "unknown",
-        Validity::False => "no",
-    };
+fn linearizability(verdict: &Verdict) -> Vec<String> {
+    let checker = verdict.own_checker().name;
+    let valid = verdict.linearizability().validity.answer();
     vec![
         String::new(),
         "Linearizability:".to_owned(),
-        format!("  Valid history: {valid}     Checker: {}     Anomalies: {anomalies}", found.checker),
+        format!("  Valid history: {valid}     Checker: {checker}     Anomalies: {}", verdict.anomalies()),
     ]
 }
 
@@ -122,7 +118,7 @@ fn table(verdict: &Verdict) -> Vec<String> {
     let rule = |left: &str, middle: &str, right: &str| {
         format!("{left}{}{right}", TABLE.map(|width| "─".repeat(width)).join(middle))
     };
-    let row = |a: &str, b: &str, c: &str| {
+    let line = |a: &str, b: &str, c: &str| {
         format!(
             "│ {a:<a_width$}│ {b:<b_width$}│{c:>c_width$} │",
             a_width = name - 1,
@@ -130,11 +126,11 @@ fn table(verdict: &Verdict) -> Vec<String> {
             c_width = count - 1
         )
     };
-    let mut lines = vec!["Invariant checks:".to_owned(), rule("┌", "┬", "┐"), row("Invariant", "Status", "Checks")];
+    let mut lines = vec!["Invariant checks:".to_owned(), rule("┌", "┬", "┐"), line("Invariant", "Status", "Checks")];
     for rows in properties(verdict).iter().filter(|rows| !rows.is_empty()) {
         lines.push(rule("├", "┼", "┤"));
-        for Row { title, status, count, note } in rows {
-            lines.push(format!("{} {note}", row(title, status.word(), &count.to_string())));
+        for row in rows {
+            lines.push(format!("{} {}", line(&row.property.title(), row.word(), &row.count.to_string()), row.note));
         }
     }
     lines.push(rule("└", "┴", "┘"));
@@ -177,7 +173,7 @@ fn traces(failures: &[Failure<'_>], verdict: &Verdict, ops: &[Op]) -> Vec<String
 
 /// For a history that has no `results.edn` beside its report.
 fn all_violations(verdict: &Verdict) -> Vec<String> {
-    let line = |(id, violation): (&str, &Violation)| {
+    let line = |(id, violation): (Invariant, &Violation)| {
         let at = violation.ops.last().map_or_else(String::new, |op| format!(" at op {op}"));
         format!("  {id}{at}: {}", violation.message)
     };

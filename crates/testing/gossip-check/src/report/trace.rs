@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::facts::{is_grant, made};
+use crate::guarantees::Invariant;
 use crate::history::{Call, Op, calls};
 use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
@@ -19,10 +20,10 @@ pub struct Trace<'a> {
 }
 
 /// The calls that a violation lists. Adds the grants of their leases and the creation of their
-/// shards if they are needed to reproduce the violation. `id` is an invariant's id, or `L` for linearizability.
+/// shards if they are needed to reproduce the violation.
 ///
 /// The trace is not shrunk by removing calls: without a write, a read of its value would fail for a different reason.
-pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: &Violation) -> Trace<'a> {
+pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: Invariant, violation: &Violation) -> Trace<'a> {
     let all = calls(ops).unwrap_or_default();
     let chosen = |is_wanted: &dyn Fn(&Call<'_>) -> bool| -> Vec<Call<'a>> {
         all.iter().filter(|call| is_wanted(call)).copied().collect()
@@ -45,7 +46,7 @@ pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: 
     for more in [&named, &grants, &creations] {
         part.extend(more);
         let alone: Vec<Op> = sorted(&part).into_iter().cloned().collect();
-        let is_same = |(of, again): (&str, &Violation)| of == id && again.ops.last() == violation.ops.last();
+        let is_same = |(of, again): (Invariant, &Violation)| of == id && again.ops.last() == violation.ops.last();
         if judge(&alone, &options).is_ok_and(|verdict| verdict.violations().any(is_same)) {
             return Trace { ops: sorted(&part), fails_alone: true };
         }

@@ -6,6 +6,7 @@ use super::observed::{natural, status};
 use super::operations::Recorded;
 use crate::facts::{Facts, finds_nothing, is_fresh, is_of_service, records};
 use crate::findings::{Broken, Findings};
+use crate::guarantees::Invariant::{S3, S4, S8};
 use crate::history::{Call, Name, Value};
 use crate::service::{Mutation, Range, Status, read_range};
 
@@ -39,7 +40,7 @@ pub(super) fn check_applied(facts: &Facts<'_>, found: &mut Findings) {
             let message = format!(
                 "a linearizable read returned entry {observed}, after an earlier call had returned entry {highest}"
             );
-            found.broken.push(Broken::new("S8", message, [&before, call]));
+            found.broken.push(Broken::new(S8, message, [&before, call]));
         }
     }
 }
@@ -58,7 +59,7 @@ pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
         let is_missed =
             |shard: &Name<'_>| if call.ok() { !listed.contains(shard) } else { call.shard().as_ref() == Some(shard) };
         if let Some((shard, since)) = known.iter().find(|(shard, since)| since.end() < call.at && is_missed(shard)) {
-            found.broken.push(Broken::new("S8", format!("shard {shard} has disappeared"), [since, call]));
+            found.broken.push(Broken::new(S8, format!("shard {shard} has disappeared"), [since, call]));
         }
     }
 }
@@ -81,7 +82,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
             }
         }
         if operation.is_answered && joined(roots.values().copied().cloned()).is_none() {
-            broken("S4", "the registered root shards overlap or have an empty range", &operation.call);
+            broken(S4, "the registered root shards overlap or have an empty range", &operation.call);
         }
     }
     let status_of = |record: &Value| record.some("status").and_then(status);
@@ -89,7 +90,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
         let observed = || records(call).map(|(_, record)| record);
         let has_ended = call.output("status").and_then(status).is_some_and(Status::is_over);
         if has_ended && observed().filter_map(status_of).any(|status| !status.is_over()) {
-            broken("S3", "the run has ended, but one of its shards has not", call);
+            broken(S3, "the run has ended, but one of its shards has not", call);
         }
         if observed().any(|record| record.get("start").is_none() || status_of(record).is_none()) {
             continue;
@@ -99,7 +100,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
         let owned: Option<Vec<&Range>> = records(call).filter_map(|(shard, _)| root(&shard)).collect();
         let owned = owned.filter(|roots| !roots.is_empty());
         if leaves.is_none() || owned.is_some_and(|roots| joined(roots.into_iter().cloned()) != leaves) {
-            broken("S4", "its shards do not cover the registered ranges exactly", call);
+            broken(S4, "its shards do not cover the registered ranges exactly", call);
         }
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::observed::{Observed, mutation};
 use crate::facts::{Facts, is_of_service, made, refusal};
 use crate::findings::{Broken, Findings};
+use crate::guarantees::Invariant::S5;
 use crate::history::{Call, HistoryError, Map, Name, name};
 use crate::service::{ANSWER_BYTES, ANSWERS, Mutation, Write};
 
@@ -140,11 +141,12 @@ impl<'a> OpLog<'_, 'a> {
             Some(reason) if reason == "op-id-conflict" && !has_same_fields(&first.call, call) => None,
             Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was rejected with {reason}")),
         };
-        found.checked(&["S5"]);
+        found.count += 1;
+        *found.counts.entry(S5).or_default() += 1;
         let is_gone = first.mutation != Mutation::DeleteRun && self.facts.may_be_deleted(self.run, call.end());
         if let Some(wrong) = wrong.filter(|_| !is_gone && !self.may_forget(first, call)) {
             let message = format!("op id {} succeeded, and then {wrong}", call.op_id().unwrap_or_default());
-            found.broken.push(Broken::new("S5", message, [&first.call, call]));
+            found.broken.push(Broken::new(S5, message, [&first.call, call]));
         }
     }
 
@@ -223,6 +225,6 @@ fn has_same_fields(one: &Call<'_>, other: &Call<'_>) -> bool {
 fn check_echo(call: &Call<'_>, found: &mut Findings) {
     let differs = |key: &&str| call.input(key).is_some_and(|sent| call.output(key) != Some(sent));
     if let Some(key) = ["shard", "worker", "shards"].into_iter().find(differs) {
-        found.broken.push(Broken::new("S5", format!("the response to {} has a different :{key}", call.f()), [call]));
+        found.broken.push(Broken::new(S5, format!("the response to {} has a different :{key}", call.f()), [call]));
     }
 }

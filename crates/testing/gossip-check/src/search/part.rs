@@ -2,6 +2,7 @@
 
 use crate::facts::is_fresh;
 use crate::findings::{Broken, Findings};
+use crate::guarantees::Invariant::{L, S8};
 use crate::history::Call;
 use crate::service::Mismatch;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
@@ -50,8 +51,8 @@ impl<'a, M: ExplainMismatch> Partition<'a, M> {
         let why =
             failure.states.iter().find_map(|state| self.model.why_not(state, &entry.input, entry.output.as_ref()));
         let Mismatch { id, what } =
-            why.unwrap_or(Mismatch { id: "L", what: "it conflicts with concurrent responses".to_owned() });
-        let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { "S8" };
+            why.unwrap_or(Mismatch { id: L, what: "it conflicts with concurrent responses".to_owned() });
+        let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { S8 };
         let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
         let is_change =
             |entry: &Entry<_, _>| entry.answered.is_some_and(|at| at < end as u64) && !self.model.is_read(&entry.input);

@@ -7,6 +7,7 @@ use super::operations::{Operation, Recorded};
 use super::part::{ExplainMismatch, Partition};
 use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
+use crate::guarantees::Invariant::{S3, S8};
 use crate::history::Call;
 use crate::service::{Mismatch, Mutation, Status};
 use crate::wgl::Model;
@@ -74,7 +75,7 @@ impl Model for RunModel {
 impl ExplainMismatch for RunModel {
     fn why_not(&self, state: &PossibleStatuses, step: &Step, _: Option<&()>) -> Option<Mismatch> {
         let words: Vec<&str> = state.iter().map(|status| status.map_or("absent", Status::name)).collect();
-        let id = if *step == Step::Is(vec![None]) { "S8" } else { "S3" };
+        let id = if *step == Step::Is(vec![None]) { S8 } else { S3 };
         self.step(state, step, None)
             .is_none()
             .then(|| Mismatch { id, what: format!("the run was {}", words.join(" or ")) })

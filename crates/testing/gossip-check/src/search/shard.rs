@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::observed::Observed;
 use super::part::ExplainMismatch;
+use crate::guarantees::Invariant::{self, S1, S2, S3, S4, S7};
 use crate::service::{Id, LeaseId, Mismatch, Moment, Range, Refusal, Shard, Write, broken_by, record};
 use crate::wgl::Model;
 
@@ -50,14 +51,14 @@ pub(super) struct ShardModel {
 enum StepError {
     Refused(Refusal),
     /// The violated invariant, and a description.
-    Breaks(&'static str, &'static str),
+    Breaks(Invariant, &'static str),
 }
 
 fn unless(refused: Option<Refusal>) -> Result<(), StepError> {
     refused.map_or(Ok(()), |why| Err(StepError::Refused(why)))
 }
 
-fn must(holds: bool, id: &'static str, otherwise: &'static str) -> Result<(), StepError> {
+fn must(holds: bool, id: Invariant, otherwise: &'static str) -> Result<(), StepError> {
     if holds { Ok(()) } else { Err(StepError::Breaks(id, otherwise)) }
 }
 
@@ -84,14 +85,10 @@ impl ShardModel {
         let takes_fence = answer.is_none() && !before.unknown.fence && state.shard.fence != before.shard.fence;
         must(
             !takes_fence || !self.answered_fences.contains(&state.shard.fence),
-            "S2",
+            S2,
             "that fence was granted to another call",
         )?;
-        must(
-            observed.parts.is_empty() || observed.parts == parts,
-            "S4",
-            "the children's ranges do not match the split",
-        )?;
+        must(observed.parts.is_empty() || observed.parts == parts, S4, "the children's ranges do not match the split")?;
         compare(&state.shard, observed)?;
         Ok(state)
     }
@@ -164,7 +161,7 @@ impl State {
             Step::CompleteRun => unless((!shard.status.is_over()).then_some("run-unfinished"))?,
             Step::Read => {}
         }
-        must(earliest <= now, "S1", "the lease clock goes backwards")?;
+        must(earliest <= now, S1, "the lease clock goes backwards")?;
         *clock = observed.granted.unwrap_or(*clock);
         if let Some((lease, deadline)) = shard.lease.as_mut().zip(observed.deadline) {
             lease.learn_deadline(deadline);
@@ -179,26 +176,22 @@ fn compare(shard: &Shard, observed: &Observed) -> Result<(), StepError> {
     }
     let lease = shard.lease.as_ref();
     let Range { start, end } = &shard.range;
-    must(fits(observed.status, Some(shard.status)), "S3", "the response has a wrong status")?;
-    must(fits(observed.fence, shard.fence), "S2", "the response has a wrong fence")?;
+    must(fits(observed.status, Some(shard.status)), S3, "the response has a wrong status")?;
+    must(fits(observed.fence, shard.fence), S2, "the response has a wrong fence")?;
     let cursor = if observed.parts.is_empty() {
         "the response has a wrong cursor"
     } else {
         "the first child has a wrong cursor"
     };
-    must(fits(observed.cursor.as_ref(), &shard.cursor), "S7", cursor)?;
+    must(fits(observed.cursor.as_ref(), &shard.cursor), S7, cursor)?;
     must(
         fits(observed.start.as_ref(), start) && fits(observed.end.as_ref(), end),
-        "S4",
+        S4,
         "the response has a wrong range",
     )?;
     let worker = observed.worker.as_ref().map(Option::as_ref);
-    must(fits(worker, lease.map(|lease| &lease.worker)), "S1", "the response has a wrong holder")?;
-    must(
-        fits(observed.deadline.map(Some), lease.map(|lease| lease.deadline)),
-        "S1",
-        "the response has a wrong deadline",
-    )
+    must(fits(worker, lease.map(|lease| &lease.worker)), S1, "the response has a wrong holder")?;
+    must(fits(observed.deadline.map(Some), lease.map(|lease| lease.deadline)), S1, "the response has a wrong deadline")
 }
 
 impl Model for ShardModel {

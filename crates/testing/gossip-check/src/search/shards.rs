@@ -10,6 +10,7 @@ use super::part::Partition;
 use super::shard::{ShardModel, State, Step, Unknown};
 use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
+use crate::guarantees::Invariant::S2;
 use crate::history::{Name, OPEN_END, Value};
 use crate::service::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range};
 use crate::wgl::Entry;
@@ -184,7 +185,7 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
             claims.len()
         );
         let last = recorded.calls.iter().rfind(|call| call.ok());
-        found.broken.push(Broken::new("S2", message, claims.iter().map(|(claim, _)| &claim.call).chain(last)));
+        found.broken.push(Broken::new(S2, message, claims.iter().map(|(claim, _)| &claim.call).chain(last)));
     }
 }
 

@@ -1,13 +1,14 @@
 //! Compares a response with the model's, and identifies the invariant that a difference violates.
 
 use super::{Answer, Expected, Logged, Service};
+use crate::guarantees::Invariant::{self, L, S1, S2, S3, S4, S5, S7, S8};
 use crate::history::Value;
 
 /// A response that differs from the model's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
-    /// The violated invariant: `S1` to `S8`, or `L` for linearizability.
-    pub id: &'static str,
+    /// The violated invariant.
+    pub id: Invariant,
     pub what: String,
 }
 
@@ -27,24 +28,24 @@ pub enum Response<'a> {
 }
 
 /// The compared fields, each with the invariant that a difference violates. The first difference is reported.
-const KEYS: [(&str, &str); 14] = [
-    ("status", "S3"),
-    ("counts", "S3"),
-    ("shard", "S4"),
-    ("fence", "S2"),
-    ("cursor", "S7"),
-    ("start", "S4"),
-    ("end", "S4"),
-    ("children", "S4"),
-    ("residual", "S4"),
-    ("roots", "S4"),
-    ("metadata", "S4"),
-    ("worker", "S1"),
-    ("granted", "S1"),
-    ("deadline", "S1"),
+const KEYS: [(&str, Invariant); 14] = [
+    ("status", S3),
+    ("counts", S3),
+    ("shard", S4),
+    ("fence", S2),
+    ("cursor", S7),
+    ("start", S4),
+    ("end", S4),
+    ("children", S4),
+    ("residual", S4),
+    ("roots", S4),
+    ("metadata", S4),
+    ("worker", S1),
+    ("granted", S1),
+    ("deadline", S1),
 ];
 
-pub fn wrong(id: &'static str, what: impl Into<String>) -> Checked {
+pub fn wrong(id: Invariant, what: impl Into<String>) -> Checked {
     Err(Mismatch { id, what: what.into() })
 }
 
@@ -94,22 +95,22 @@ impl Service {
             Expected::Refused(why) => {
                 wrong(broken_by(why[0]), format!("the call succeeded, but must be rejected with {}", why[0]))
             }
-            Expected::Repeated(_, first) => wrong("S5", format!("the call took effect again, after entry {first}")),
+            Expected::Repeated(_, first) => wrong(S5, format!("the call took effect again, after entry {first}")),
             Expected::New => response.compare(&self.execute(logged)),
         }
     }
 }
 
 /// The invariant that is violated if a call succeeds although it should be rejected for this reason.
-pub(crate) fn broken_by(refusal: &str) -> &'static str {
+pub(crate) fn broken_by(refusal: &str) -> Invariant {
     match refusal {
-        "lease-held" | "lease-expired" | "no-shard-free" | "not-owner" => "S1",
-        "fence-mismatch" => "S2",
-        "op-id-conflict" => "S5",
-        "cursor-regression" | "cursor-out-of-range" => "S7",
-        "split-point-invalid" | "shard-exists" | "shard-overlap" | "run-not-found" | "shard-not-found" => "S4",
-        "limit-exceeded" | "invalid-argument" | "wrong-run-kind" => "L",
-        _ => "S3",
+        "lease-held" | "lease-expired" | "no-shard-free" | "not-owner" => S1,
+        "fence-mismatch" => S2,
+        "op-id-conflict" => S5,
+        "cursor-regression" | "cursor-out-of-range" => S7,
+        "split-point-invalid" | "shard-exists" | "shard-overlap" | "run-not-found" | "shard-not-found" => S4,
+        "limit-exceeded" | "invalid-argument" | "wrong-run-kind" => L,
+        _ => S3,
     }
 }
 
@@ -120,11 +121,11 @@ fn refused(reason: &str, expected: &Expected) -> Checked {
             wrong(broken_by(why[0]), format!("the call was rejected with {reason}, but the reason must be {}", why[0]))
         }
         Expected::Repeated(_, first) => {
-            wrong("S5", format!("the call was rejected with {reason}, but it succeeded at entry {first}"))
+            wrong(S5, format!("the call was rejected with {reason}, but it succeeded at entry {first}"))
         }
         Expected::New => {
             let absent = matches!(reason, "run-not-found" | "shard-not-found");
-            let id = if absent { "S8" } else { "L" };
+            let id = if absent { S8 } else { L };
             wrong(id, format!("the call was rejected with {reason}, but must succeed"))
         }
     }
@@ -135,10 +136,10 @@ fn repeated(effect: u64, expected: &Expected, response: Response<'_>) -> Checked
     match expected {
         Expected::Repeated(first, index) if effect == 0 || effect == *index => response.compare(first),
         Expected::Repeated(_, index) => {
-            wrong("S5", format!("the call took effect at entry {index}, but the response reports entry {effect}"))
+            wrong(S5, format!("the call took effect at entry {index}, but the response reports entry {effect}"))
         }
         // A retried deletion counts as successful if the run no longer exists.
         Expected::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),
-        _ => wrong("S5", format!("the response repeats entry {effect}, but the op log has no such response")),
+        _ => wrong(S5, format!("the response repeats entry {effect}, but the op log has no such response")),
     }
 }

@@ -1,7 +1,7 @@
 //! The three kinds of finding, on small histories.
 
+use gossip_check::guarantees::Invariant;
 use gossip_check::history::{Op, OpType, Process, Recording, Value, number};
-use gossip_check::invariants::Invariant;
 use gossip_check::judge::{Diagnostics, Doubt, Options, Starvation, Validity, Verdict, judge_recording};
 use gossip_check::model::generate::ModelService;
 use gossip_check::report::{RunInfo, text};
@@ -83,7 +83,7 @@ fn the_worst_finding_decides_and_only_missing_evidence_allows_a_repeat() {
         ([true, true, true], (Validity::False, false)),
     ] {
         let [system, harness, missing_evidence] = [violation, unexplained, missing].map(line);
-        let diagnostics = Diagnostics { system, harness, missing_evidence, notes: line(true) };
+        let diagnostics = Diagnostics { system, harness, missing_evidence, notes: line(true), ..Default::default() };
         let verdict = History::new().judge(&of_a_run()).with_diagnostics(diagnostics);
         assert_eq!((verdict.validity, verdict.may_be_repeated()), expected);
     }

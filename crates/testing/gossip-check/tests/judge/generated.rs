@@ -63,7 +63,7 @@ fn assert_corruption_is_found(f: &str, corrupt: impl Fn(&mut Op)) {
         corrupt(&mut ops[corrupted]);
         let checked = checked(&ops);
         let [anomaly] = &checked.broken[..] else { panic!("seed {seed}: {:?}", checked.broken) };
-        let stuck = *anomaly.ops.last().unwrap() as usize;
+        let stuck = *anomaly.violation.ops.last().unwrap() as usize;
         assert!((invoked(&ops, corrupted)..=corrupted).contains(&stuck), "seed {seed}: {stuck} and not {corrupted}");
     }
 }
@@ -114,7 +114,7 @@ fn parallel_search_is_deterministic() {
     let second = checked(&ops);
     assert!(first.broken.len() > 3);
     assert_eq!(first, second);
-    assert!(first.broken.is_sorted_by_key(|a| a.ops.last()));
+    assert!(first.broken.is_sorted_by_key(|a| a.violation.ops.last()));
 }
 
 #[test]
@@ -123,5 +123,5 @@ fn search_timeout_is_unknown_with_a_note() {
     let limits = Limits { time: Duration::ZERO, ..Limits::default() };
     let verdict = judge(&generate::shards(&shape), &Options { limits, replay: false, ..Options::default() }).unwrap();
     assert_eq!(verdict.validity, Validity::Unknown);
-    assert_eq!(verdict.linearizability.unwrap().note.as_deref(), Some("gave up: shard s000 out of time"));
+    assert_eq!(verdict.linearizability().note.as_deref(), Some("gave up: shard s000 out of time"));
 }

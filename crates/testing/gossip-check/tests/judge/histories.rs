@@ -22,14 +22,7 @@ struct Expected {
 fn expected() -> BTreeMap<String, Expected> {
     let table: Value = std::fs::read_to_string(folder().join("expected.edn")).unwrap().parse().unwrap();
     let row = |(file, row): (&Value, &Value)| {
-        let validity = match row.get("valid?").unwrap() {
-            Value::Bool(true) => Validity::True,
-            Value::Bool(false) => Validity::False,
-            other => {
-                assert_eq!(other, &Value::keyword("unknown"));
-                Validity::Unknown
-            }
-        };
+        let validity = Validity::of_result(row).unwrap();
         let violated = row.get("violated").unwrap().items().unwrap().iter().map(|id| id.name().unwrap().to_owned());
         (file.as_str().unwrap().to_owned(), Expected { validity, violated: violated.collect() })
     };
@@ -48,7 +41,7 @@ fn files() -> BTreeSet<String> {
 }
 
 fn found(verdict: &Verdict) -> Expected {
-    let violated = verdict.violations().map(|(id, _)| id.to_owned()).collect();
+    let violated = verdict.violations().map(|(id, _)| id.to_string()).collect();
     Expected { validity: verdict.validity, violated }
 }
 

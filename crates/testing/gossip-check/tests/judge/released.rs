@@ -13,7 +13,7 @@ fn valid_stays_valid_and_invalid_stays_invalid() {
         for file in files {
             let (_, verdict) = check_file(&file, &Options::default()).unwrap();
             assert_eq!(verdict.validity, expected, "{}: {:?}", file.display(), verdict.violations().next());
-            assert_eq!(verdict.linearizability.unwrap().checker, "wgl");
+            assert_eq!(verdict.own_checker().name, "wgl");
         }
     }
 }

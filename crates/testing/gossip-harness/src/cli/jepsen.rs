@@ -9,9 +9,10 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
+use gossip_check::guarantees::{Invariant, RULES};
 use gossip_check::history::{self, Op, Recording, Value};
-use gossip_check::judge::{Checker, Diagnostics, Doubt, Starvation, Validity, Violation};
+use gossip_check::judge::{Checker, Diagnostics, Doubt, Source, Starvation, Validity, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 use serde::de::DeserializeOwned;
@@ -21,14 +22,14 @@ use super::refuse;
 use crate::cluster::{Tuning, logs};
 use crate::load::scan;
 use crate::load::side_load::large_writes;
-use crate::record::result::{self, RunResult};
+use crate::record::result::{self, DIGEST, NODE, QUIET, RunResult};
 use crate::record::store::Folder;
-use crate::run::mutants;
+use crate::run::mutants::{self, ELLE, KNOSSOS};
 use crate::run::node_load::NodeLoad;
 use crate::run::quiet::{self, Samples};
 use crate::run::runner::Run;
 use crate::run::starvation::{self, Measured, Monitor};
-use crate::run::verdict::{Conditions, Criteria, RULES, Steps};
+use crate::run::verdict::{Conditions, Criteria, Steps};
 
 /// Prints a run's plan as one EDN map: the fault schedule and the settings that the Jepsen tier needs.
 pub(super) fn plan(args: &RunArgs) -> u8 {
@@ -134,7 +135,7 @@ pub(super) fn check_quiet(file: &Path) -> Result<u8> {
     let clients = input.get("clients").and_then(Value::as_i64).context(":clients is missing")?;
     let (verdict, detail) = quiet::verdict(quiet::violations(&nodes, clients.try_into()?));
     stdout::line(detail);
-    Ok(Validity::from(verdict).exit_code())
+    Ok(verdict.exit_code())
 }
 
 /// The matching rows of the error table, as an EDN set of keywords.
@@ -172,7 +173,7 @@ impl RunMetadata {
     }
 
     fn texts(&self, key: &str) -> Vec<String> {
-        self.items(key).iter().filter_map(|item| Some(item.as_str()?.to_owned())).collect()
+        self.items(key).iter().map(|item| history::name(item).into_owned()).collect()
     }
 
     fn flag(&self, key: &str) -> bool {
@@ -208,15 +209,14 @@ impl RunMetadata {
     /// The verdicts of the checkers that ran in Jepsen.
     fn checkers(&self) -> Result<Vec<Checker>> {
         let checker = |entry: &Value| {
-            let validity = match entry.get("valid?") {
-                Some(Value::Bool(true)) => Validity::True,
-                Some(Value::Bool(false)) => Validity::False,
-                Some(other) if other.name() == Some("unknown") => Validity::Unknown,
-                _ => bail!("{NOTE}: {entry} has no verdict"),
-            };
+            let validity = Validity::of_result(entry).with_context(|| format!("{NOTE}: {entry} has no verdict"))?;
             let entry = RunMetadata(entry.clone());
+            let name = history::name(entry.get("name")?);
+            // The file identifies the suite's own checkers only by name. Neither field can improve a verdict.
             Ok(Checker {
-                name: history::name(entry.get("name")?).into_owned(),
+                source: if matches!(&*name, DIGEST | QUIET) { Source::Cluster } else { Source::History },
+                guarantee: matches!(&*name, KNOSSOS | ELLE).then_some(Invariant::L),
+                name: name.into_owned(),
                 validity,
                 doubt: if entry.flag("too-little-evidence?") { Doubt::TooLittleEvidence } else { Doubt::Unexplained },
                 detail: entry.text("detail")?,
@@ -242,7 +242,8 @@ impl RunMetadata {
         diagnostics.harness.extend(self.texts("doubts"));
         diagnostics.missing_evidence.extend(self.texts("missing-evidence"));
         diagnostics.notes = [self.texts("settings-notes"), self.texts("notes")].concat();
-        diagnostics.notes.extend(self.optional_text("scan-skipped")?.map(|why| format!("scan not checked: {why}")));
+        diagnostics.scan_skipped = self.optional_text("scan-skipped")?;
+        diagnostics.notes.extend(diagnostics.scan_skipped.iter().map(|why| format!("scan not checked: {why}")));
         Ok(diagnostics)
     }
 }
@@ -281,18 +282,21 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     let mut found = criteria.judge(&recording, &mut diagnostics);
     let mut checkers = note.checkers()?;
     // Taken before the other checkers' findings are merged into the verdict.
-    let own = found.own_checker();
-    let failed_checkers = result::failed_checkers(&[&checkers[..], own.as_slice()].concat(), &diagnostics.system);
+    let own = [found.own_checker()];
+    let failed_checkers = result::failed_checkers(&[&checkers[..], &own].concat(), &diagnostics.system);
     if !checkers.is_empty() {
         checkers.extend(own);
     }
     let starvation = criteria.conditions.starvation(criteria.zero_ms);
     for other in note.items("found") {
         let (id, violation) = finding(other, ops);
-        match starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS).filter(|_| id == "S6") {
-            Some(explained) => diagnostics.missing_evidence.push(explained),
-            None if id == "node" => diagnostics.system.push(format!("VIOLATION {id}: {}", violation.message)),
-            None => found.add_violation(id, violation),
+        let excuse = starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS);
+        let message = format!("{id}: {}", violation.message);
+        match (Invariant::from_id(&id), excuse) {
+            (Some(Invariant::S6), Some(excuse)) => diagnostics.missing_evidence.push(excuse),
+            (Some(guarantee), _) => found.add_violation(guarantee, violation),
+            (None, _) if id == NODE => diagnostics.system.push(format!("VIOLATION {message}")),
+            (None, _) => found.add_violation(Invariant::Workload, Violation { message, ..violation }),
         }
     }
     let verdict = found.with_checkers(checkers).with_diagnostics(diagnostics);
@@ -338,12 +342,12 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     Ok(verdict.validity.exit_code())
 }
 
-/// Reads another checker's finding, `{:id "S1" :message "..." :at [3 8]}`.
-fn finding<'a>(other: &'a Value, ops: &[Op]) -> (&'a str, Violation) {
-    let text = |key| other.some(key).and_then(Value::as_str).unwrap_or("?");
+/// Reads another checker's finding, `{:id "S1" :message "..." :at [3 8]}`. The id may also be a keyword.
+fn finding(other: &Value, ops: &[Op]) -> (String, Violation) {
+    let text = |key| other.some(key).map_or("?".into(), history::name).into_owned();
     let at = other.some("at").and_then(Value::items).unwrap_or_default();
     let mut at: Vec<u64> = at.iter().filter_map(|index| index.as_i64()?.try_into().ok()).collect();
     at.sort_unstable();
     let last = at.last().and_then(|index| ops.get(usize::try_from(*index).ok()?));
-    (text("id"), Violation { message: text("message").into(), time: last.map_or(0, |op| op.time), ops: at })
+    (text("id"), Violation { message: text("message"), time: last.map_or(0, |op| op.time), ops: at })
 }

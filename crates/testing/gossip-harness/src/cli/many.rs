@@ -19,7 +19,6 @@ use super::signals::stop_signal;
 use super::{one, refuse};
 use crate::faults::schedule::Nemesis;
 use crate::load::workload::Kind;
-use crate::record::result::Status;
 use crate::record::store::Folder;
 use crate::rng::{Stream, fresh_seed};
 use crate::run::mutants::{self, Planted};
@@ -83,7 +82,7 @@ struct Row {
 
 impl Row {
     fn validity(&self) -> Validity {
-        self.end.as_ref().map_or(Validity::Unknown, |outcome| outcome.validity)
+        self.end.as_ref().map_or(Validity::Unknown, |outcome| outcome.result.verdict)
     }
 
     /// Why the run is not valid, in a few words.
@@ -330,7 +329,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
             nemesis.name()
         ));
         results.push(json!({
-            "name": name, "workload": workload.name(), "nemesis": nemesis.name(), "verdict": Status::from(validity),
+            "name": name, "workload": workload.name(), "nemesis": nemesis.name(), "verdict": validity,
             "violated": violated, "failed_checkers": checkers, "reason": reason, "seed": seed, "seconds": seconds,
             "failed_properties": properties, "unknown_runs": unknown_runs,
         }));
@@ -385,7 +384,7 @@ async fn search(
                     let result = outcome.result;
                     return (Search::Caught(result.violated, result.failed_checkers, result.failed_properties), seed);
                 }
-                if outcome.validity == Validity::Unknown {
+                if outcome.result.verdict == Validity::Unknown {
                     unknown_runs.push(reasons(&outcome).join("; "));
                 }
             }

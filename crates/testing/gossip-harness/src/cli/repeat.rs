@@ -16,7 +16,7 @@ pub(super) async fn run(spec: &Spec, times: u32, stop: watch::Receiver<bool>) ->
         match one(spec.clone(), stop.clone(), &Progress::new()).await {
             Ok(outcome) => {
                 print_outcome(&outcome);
-                verdicts.push(outcome.validity);
+                verdicts.push(outcome.result.verdict);
             }
             Err(error) if verdicts.is_empty() => return Err(error),
             // A harness error must not hide an earlier failure.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use gossip_check::guarantees::{Class, Invariant};
 use gossip_check::history::Value;
-use gossip_check::invariants::Invariant::{A1, A2, A3, A4, A5, G2};
 use gossip_check::judge::Validity;
 use gossip_check::report::{stderr, stdout};
 use tokio::sync::watch;
@@ -16,7 +16,7 @@ use self::candidates::{Candidates, TRIES, kept_faults};
 use super::options::{RunArgs, Spec};
 use super::signals::stop_signal;
 use super::{one, refuse};
-use crate::record::result::{RunResult, Status};
+use crate::record::result::RunResult;
 use crate::run::progress::Progress;
 
 /// How often the smallest run is repeated, to show how reliably it fails.
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &ShrinkArgs) -> Result<u8> {
     };
     let mut shrinker = Shrinker { args, started: Instant::now(), stop: stop_signal()?, runs: Vec::new() };
     let Some(original) = shrinker.reproduce(&spec).await? else {
-        let (passed, all) = shrinker.count(&spec, |result| result.verdict == Status::Pass);
+        let (passed, all) = shrinker.count(&spec, |result| result.verdict == Validity::True);
         stdout::line(format_args!("nothing to shrink: the run did not fail in {all} attempts, and passed {passed}"));
         return Ok(if passed == TRIES as usize { Validity::True } else { Validity::Unknown }.exit_code());
     };
@@ -133,7 +133,7 @@ impl Shrinker<'_> {
         let started = Instant::now();
         let result = if self.args.external { run_externally(spec)? } else { self.run_locally(spec).await };
         self.runs.push((spec.clone(), result.clone()));
-        let failed = result.filter(|result| result.verdict == Status::Fail);
+        let failed = result.filter(|result| result.verdict == Validity::False);
         Ok(failed.map(|result| Failure { spec: spec.clone(), result, took: started.elapsed() }))
     }
 
@@ -173,7 +173,7 @@ fn run_externally(spec: &Spec) -> Result<Option<RunResult>> {
 
 /// Omits the time bounds if another guarantee was violated, so that a safety violation never shrinks to a delay.
 fn most_severe(violated: &[String]) -> Vec<&String> {
-    let is_time_bound = |id: &&String| [A1, A2, A3, A4, A5, G2].iter().any(|bound| bound.id() == *id);
+    let is_time_bound = |id: &&String| Invariant::from_id(id).is_some_and(|row| row.class() == Class::TimeBound);
     let (time_bounds, others): (Vec<_>, Vec<_>) = violated.iter().partition(is_time_bound);
     if others.is_empty() { time_bounds } else { others }
 }

@@ -38,7 +38,7 @@ pub(super) fn analyze(folder: &Path) -> Result<u8> {
         Err(error) => return Ok(refuse(&format!("{error:#}"))),
     };
     print_outcome(&outcome);
-    Ok(outcome.validity.exit_code())
+    Ok(outcome.result.verdict.exit_code())
 }
 
 /// Serves the stored runs over HTTP until a signal arrives.

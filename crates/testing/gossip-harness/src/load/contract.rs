@@ -19,6 +19,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use gossip_check::guarantees::Invariant;
+use gossip_check::judge::{Checker, Validity};
 use gossip_proto::v1;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -29,7 +31,7 @@ use self::tenant::Tenant;
 use self::wire::{Failed, Wire};
 use crate::load::workload::NodeAddress;
 use crate::record::coverage::Coverage;
-use crate::record::result::{CONTRACT, CheckerResult, Status};
+use crate::record::result::CONTRACT;
 use crate::rng::Stream;
 
 /// The start of the names of this load's tenants.
@@ -61,7 +63,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Contract {
     /// Returns the first wrong response.
-    task: JoinHandle<Option<String>>,
+    task: JoinHandle<Option<Checker>>,
     wire: Wire,
 }
 
@@ -79,7 +81,7 @@ impl Contract {
                 let level = until_level(&mut own).await;
                 tokio::select! {
                     wrong = in_tenants(own.clone(), Stream::new(seed, "contract"), level, &mut unexplained) => wrong,
-                    wrong = nodes::run(own, Stream::new(seed, "contract-nodes")) => wrong,
+                    wrong = nodes::run(own, Stream::new(seed, "contract-nodes")) => failure(None, wrong),
                 }
             };
             tokio::select! {
@@ -91,15 +93,19 @@ impl Contract {
     }
 
     /// Waits for the load. `None` if it checked nothing, as in most of an upgrade.
-    pub async fn finish(self) -> Option<CheckerResult> {
+    pub async fn finish(self) -> Option<Checker> {
         let (verdict, detail) = match self.task.await {
-            Ok(Some(wrong)) => (Status::Fail, wrong),
+            Ok(Some(wrong)) => return Some(wrong),
             Ok(None) if self.wire.checked() == 0 => return None,
-            Ok(None) => (Status::Pass, format!("{} responses", self.wire.checked())),
-            Err(panic) => (Status::Unknown, panic.to_string()),
+            Ok(None) => (Validity::True, format!("{} responses", self.wire.checked())),
+            Err(panic) => (Validity::Unknown, panic.to_string()),
         };
-        Some(CheckerResult { name: CONTRACT.into(), verdict, detail })
+        Some(Checker::new(CONTRACT, verdict, detail))
     }
+}
+
+fn failure(guarantee: Option<Invariant>, detail: String) -> Checker {
+    Checker { guarantee, ..Checker::new(CONTRACT, Validity::False, detail) }
 }
 
 /// Returns the cluster level, once it is at least [`LEVEL`].
@@ -123,7 +129,7 @@ async fn until_level(wire: &mut Wire) -> u32 {
 }
 
 /// Returns the first wrong response. `unexplained` holds it while an upgrade may explain it, in case the load ends.
-async fn in_tenants(mut wire: Wire, mut rng: Stream, mut level: u32, unexplained: &mut Option<String>) -> String {
+async fn in_tenants(mut wire: Wire, mut rng: Stream, mut level: u32, unexplained: &mut Option<Checker>) -> Checker {
     let mut tenants = [Tenant::new(1), Tenant::new(2)];
     let mut numbers = 3..;
     let mut abandoned = Vec::new();
@@ -142,8 +148,8 @@ async fn in_tenants(mut wire: Wire, mut rng: Stream, mut level: u32, unexplained
             tenant.mutate(&mut wire, &mut rng, request).await.map(drop)
         };
         // Level 4 changes sizes, and no response says at which entry an upgrade reached it.
-        if let (Err(Failed::Wrong(problem)), LEVEL) = (&outcome, level) {
-            *unexplained = Some(format!("in tenant {}, {problem}", tenant.name));
+        if let (Err(Failed::Wrong(guarantee, problem)), LEVEL) = (&outcome, level) {
+            *unexplained = Some(failure(*guarantee, format!("in tenant {}, {problem}", tenant.name)));
             wire.use_operator();
             level = until_level(&mut wire).await;
             if level > LEVEL {
@@ -155,7 +161,9 @@ async fn in_tenants(mut wire: Wire, mut rng: Stream, mut level: u32, unexplained
             }
         }
         match outcome {
-            Err(Failed::Wrong(problem)) => return format!("in tenant {}, {problem}", tenant.name),
+            Err(Failed::Wrong(guarantee, problem)) => {
+                return failure(guarantee, format!("in tenant {}, {problem}", tenant.name));
+            }
             Err(Failed::Unknown) => {
                 let next = Tenant::new(numbers.next().unwrap_or_default());
                 abandoned.extend(std::mem::replace(tenant, next).cleanup(&mut rng));

@@ -38,7 +38,7 @@ pub use session::{Extra, Finish, Mix, Session};
 pub use watch::Watcher;
 pub use worker::{Worker, register};
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use crate::faults::schedule::Nemesis;
 

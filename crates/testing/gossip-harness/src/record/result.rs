@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use gossip_check::availability::Outage;
 use gossip_check::history::Op;
-use gossip_check::judge::{Checker, Doubt, Validity, Verdict};
+use gossip_check::judge::{Checker, Doubt, Source, Validity, Verdict};
 use gossip_check::report::{RunInfo, failed_properties, injected_faults, passed_checks, substitutes};
 use serde::{Deserialize, Serialize};
 
@@ -15,38 +15,8 @@ pub const FILE: &str = "result.json";
 /// The number of reasons of each kind that a result lists. The report has all.
 const MAX_REASONS: usize = 20;
 
-/// A verdict, ordered from best to worst.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub enum Status {
-    /// Every required check ran and found no violation.
-    Pass,
-    /// The run was inconclusive.
-    Unknown,
-    /// The service behaved incorrectly.
-    Fail,
-}
-
-impl From<Validity> for Status {
-    fn from(validity: Validity) -> Self {
-        match validity {
-            Validity::True => Status::Pass,
-            Validity::Unknown => Status::Unknown,
-            Validity::False => Status::Fail,
-        }
-    }
-}
-
-impl From<Status> for Validity {
-    fn from(status: Status) -> Self {
-        match status {
-            Status::Pass => Validity::True,
-            Status::Unknown => Validity::Unknown,
-            Status::Fail => Validity::False,
-        }
-    }
-}
-
+/// In [`RunResult::violated`], a node that crashed or logged an error.
+pub const NODE: &str = "node";
 /// The checker that compares the nodes' states after the load.
 pub const DIGEST: &str = "digest";
 /// The checker of the contract load.
@@ -56,28 +26,11 @@ pub const MEMBERSHIP: &str = "membership";
 /// The checker of the quiet phase.
 pub const QUIET: &str = "quiet";
 
-/// The result of a checker whose input is not in the history.
-#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct CheckerResult {
-    /// [`DIGEST`], [`CONTRACT`], [`MEMBERSHIP`] or [`QUIET`].
-    pub name: String,
-    /// The checker's verdict.
-    pub verdict: Status,
-    /// What it checked, or what failed.
-    pub detail: String,
-}
-
-impl From<&CheckerResult> for Checker {
-    fn from(CheckerResult { name, verdict, detail }: &CheckerResult) -> Self {
-        Checker { name: name.clone(), validity: (*verdict).into(), doubt: Doubt::Unexplained, detail: detail.clone() }
-    }
-}
-
 /// The outcome of one run.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct RunResult {
     /// The overall verdict.
-    pub verdict: Status,
+    pub verdict: Validity,
     /// The workload's name.
     pub workload: String,
     /// The nemesis's name.
@@ -141,16 +94,15 @@ impl RunResult {
         let seconds = |outage: Outage| (outage.length() / 1_000_000) as f64 / 1e3;
         let violated = violated(verdict);
         let checks = verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count));
-        let linearizability = verdict.linearizability.as_ref().map(|found| ("L".to_owned(), found.count));
-        let checkers = [verdict.own_checker().as_slice(), &verdict.checkers].concat();
+        let checkers = [&[verdict.own_checker()][..], &verdict.checkers].concat();
         RunResult {
-            verdict: verdict.validity.into(),
+            verdict: verdict.validity,
             workload: run.workload.clone(),
             nemesis: run.nemesis.clone(),
             nodes: run.nodes.len(),
             seed: run.seed,
             reproduction: run.repro.clone(),
-            checks: checks.chain(linearizability).collect(),
+            checks: checks.collect(),
             passed_checks: passed_checks(verdict).map(|(id, count)| (id.to_owned(), count)).collect(),
             faults: injected_faults(ops),
             substitutes: substitutes(ops),
@@ -189,12 +141,12 @@ pub fn failed_checkers(checkers: &[Checker], node_failures: &[String]) -> Vec<St
 }
 
 fn violated(verdict: &Verdict) -> Vec<String> {
-    let mut ids: Vec<String> = verdict.violations().map(|(id, _)| id.to_owned()).collect();
+    let mut ids: Vec<String> = verdict.violations().map(|(id, _)| id.to_string()).collect();
     if !verdict.diagnostics.system.is_empty() {
-        ids.push("node".into());
+        ids.push(NODE.into());
     }
-    let failed = failed_checkers(&verdict.checkers, &[]);
-    ids.extend(failed.into_iter().filter(|name| [DIGEST, CONTRACT, MEMBERSHIP, QUIET].contains(&name.as_str())));
+    let of_cluster = verdict.checkers.iter().filter(|checker| checker.source == Source::Cluster);
+    ids.extend(of_cluster.filter(|checker| checker.validity == Validity::False).map(|checker| checker.name.clone()));
     ids.sort_unstable();
     ids.dedup();
     ids

@@ -8,14 +8,16 @@
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
 //! statistics (`no-local-health`).
 
+use gossip_check::guarantees::Invariant::{self, A1, A2, A3, A4, A5, G1, G2, L, S1, S2, S3, S4, S5, S6, S7, S8, S9};
+
 use crate::faults::schedule::{Action, FaultTarget, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::load::workload::Kind;
 use crate::load::{job, lock, scan};
-use crate::record::result::{CONTRACT, DIGEST, RunResult};
+use crate::record::result::{CONTRACT, DIGEST, NODE, RunResult};
 
 /// The rows of Jepsen's checkers in a report.
-const KNOSSOS: &str = "Knossos";
-const ELLE: &str = "Elle";
+pub(crate) const KNOSSOS: &str = "Knossos";
+pub(crate) const ELLE: &str = "Elle";
 const CLOJURE: &str = "Clojure S1-S4";
 
 /// A planted bug, the run that catches it, and the expected violation.
@@ -27,12 +29,14 @@ pub struct Planted {
     pub workload: Kind,
     /// The nemesis under which the bug is caught.
     pub nemesis: Nemesis,
-    /// The run must violate one of these guarantees. `node` is listed only if the bug makes a node stop itself.
-    pub violates: &'static [&'static str],
+    /// The run must violate one of these guarantees, or fail one of `cluster_checks`.
+    pub violates: &'static [Invariant],
+    /// [`NODE`] is listed only if the bug makes a node stop itself.
+    cluster_checks: &'static [&'static str],
     /// For a bug of [`OF_PROPERTIES`], the property whose row must fail.
     pub property: Option<&'static str>,
     /// The checkers in Clojure whose own rows must fail, each with the guarantee that it must report.
-    pub checkers: &'static [(&'static str, &'static str)],
+    pub checkers: &'static [(&'static str, Invariant)],
     /// Whether `make test-all` checks that this bug is caught.
     pub always: bool,
     /// The seed that last caught the bug locally, if it was not the first of the search. It is tried first.
@@ -55,25 +59,35 @@ impl Planted {
     pub fn is_caught_by(&self, result: &RunResult) -> bool {
         let fails_its_row =
             self.property.is_none_or(|property| result.failed_properties.iter().any(|id| id == property));
-        fails_its_row && result.violated.iter().any(|id| self.violates.contains(&id.as_str()))
+        fails_its_row && self.expected().any(|expected| result.violated.iter().any(|id| id == expected))
+    }
+
+    /// The entries of [`RunResult::violated`] that show this bug.
+    pub fn expected(&self) -> impl Iterator<Item = &'static str> {
+        self.violates.iter().map(|guarantee| guarantee.id()).chain(self.cluster_checks.iter().copied())
+    }
+
+    /// The same bug, which these checks of the running nodes may find instead.
+    const fn or(self, cluster_checks: &'static [&'static str]) -> Planted {
+        Planted { cluster_checks, ..self }
     }
 
     /// The [`Planted::checkers`] that did not find the bug themselves in a Jepsen run.
     pub fn silent_checkers(&self, result: &RunResult) -> Vec<&'static str> {
-        let has_found = |checker: &str, id: &str| {
-            result.violated_by_checker.get(checker).is_some_and(|ids| ids.iter().any(|found| found == id))
+        let has_found = |checker: &str, id: &Invariant| {
+            result.violated_by_checker.get(checker).is_some_and(|ids| ids.iter().any(|found| found == id.id()))
         };
         self.checkers.iter().filter(|(checker, id)| !has_found(checker, id)).map(|(checker, _)| *checker).collect()
     }
 
     /// The same bug, which these checkers must find in Jepsen.
-    const fn failing(self, checkers: &'static [(&'static str, &'static str)]) -> Planted {
+    const fn failing(self, checkers: &'static [(&'static str, Invariant)]) -> Planted {
         Planted { checkers, ..self }
     }
 
     /// Whether the Jepsen tier must catch this bug too.
     pub fn is_for_jepsen(&self) -> bool {
-        (is_node_bug(self.name) || self.name == lock::IGNORES_FENCE) && self.violates != [CONTRACT]
+        (is_node_bug(self.name) || self.name == lock::IGNORES_FENCE) && self.cluster_checks != [CONTRACT]
     }
 
     /// The planner for this bug's runs.
@@ -96,12 +110,13 @@ impl Planted {
 /// The reason for an unknown result if [`Planted::useful_seeds`] finds none.
 pub const NO_USEFUL_SEED: &str = "no seed plans the fault that exposes the bug; raise the time limit";
 
-const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'static [&'static str]) -> Planted {
+const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'static [Invariant]) -> Planted {
     Planted {
         name,
         workload,
         nemesis,
         violates,
+        cluster_checks: &[],
         property: None,
         checkers: &[],
         always: false,
@@ -114,12 +129,12 @@ const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'s
 
 /// A bug in the scanner. If the scanners notice it and exit, the scan never finishes.
 const fn of_scanner(name: &'static str) -> Planted {
-    row(name, Kind::ScanExactlyOnce, Nemesis::None, &["S9", "S6"])
+    row(name, Kind::ScanExactlyOnce, Nemesis::None, &[S9, S6])
 }
 
 /// A bug that only the contract load reaches. The Jepsen tier has no such load.
 const fn of_contract(name: &'static str) -> Planted {
-    Planted { min_time_limit: 30, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[CONTRACT]) }
+    Planted { min_time_limit: 30, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[]).or(&[CONTRACT]) }
 }
 
 const fn always(row: Planted) -> Planted {
@@ -128,12 +143,12 @@ const fn always(row: Planted) -> Planted {
 
 /// A bug that delays a queued caller or a watcher. Only a wait that ends within the run is checked.
 const fn of_waits(name: &'static str, min_time_limit: u64) -> Planted {
-    Planted { min_time_limit, ..row(name, Kind::ShardAcquisition, Nemesis::None, &["A3"]) }
+    Planted { min_time_limit, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[A3]) }
 }
 
 /// A bug that causes an election during a large write. The run must include the largest one.
 const fn of_narrow_links(name: &'static str) -> Planted {
-    Planted { min_time_limit: 20, ..row(name, Kind::ShardAcquisition, Nemesis::NarrowLinks, &["A5"]) }
+    Planted { min_time_limit: 20, ..row(name, Kind::ShardAcquisition, Nemesis::NarrowLinks, &[A5]) }
 }
 
 const fn with_long_faults(row: Planted) -> Planted {
@@ -150,57 +165,57 @@ fn restarts_between_retries(schedule: &Schedule) -> bool {
 
 /// All planted bugs that the local tests must catch.
 pub const ALL: &[Planted] = &[
-    always(row("acquire-ignores-live-lease", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S1", "L"]))
-        .failing(&[(KNOSSOS, "L"), (CLOJURE, "S1")]),
-    always(row("fence-unchecked", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S2", "L"])),
-    always(row("done-is-acquirable", Kind::ShardAcquisition, Nemesis::None, &["S3", "L"])),
-    always(row("split-drops-boundary", Kind::SplitCorrectness, Nemesis::None, &["S4"])),
-    row("fence-not-raised-on-takeover", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S2", "L"]),
+    always(row("acquire-ignores-live-lease", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &[S1, L]))
+        .failing(&[(KNOSSOS, L), (CLOJURE, S1)]),
+    always(row("fence-unchecked", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &[S2, L])),
+    always(row("done-is-acquirable", Kind::ShardAcquisition, Nemesis::None, &[S3, L])),
+    always(row("split-drops-boundary", Kind::SplitCorrectness, Nemesis::None, &[S4])),
+    row("fence-not-raised-on-takeover", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &[S2, L]),
     // The holder must stall past its deadline without a takeover, so that only the expiry check can reject its write.
-    row("expiry-unchecked", Kind::ProcessPause, Nemesis::PauseRandomNode, &["S1", "L"]),
-    row("waiter-granted-unasked", Kind::ConcurrentAcquisition, Nemesis::None, &["S1", "S2", "L"]),
-    row("wall-clock-lease", Kind::LeaseExclusivity, Nemesis::ClockSkew, &["S1"]),
-    row("unpark-keeps-fence", Kind::FullLifecycle, Nemesis::None, &["S2", "L"]),
-    row("complete-run-ignores-active", Kind::FullLifecycle, Nemesis::None, &["S3", "L"]),
+    row("expiry-unchecked", Kind::ProcessPause, Nemesis::PauseRandomNode, &[S1, L]),
+    row("waiter-granted-unasked", Kind::ConcurrentAcquisition, Nemesis::None, &[S1, S2, L]),
+    row("wall-clock-lease", Kind::LeaseExclusivity, Nemesis::ClockSkew, &[S1]),
+    row("unpark-keeps-fence", Kind::FullLifecycle, Nemesis::None, &[S2, L]),
+    row("complete-run-ignores-active", Kind::FullLifecycle, Nemesis::None, &[S3, L]),
     // The workload tries to delete each throwaway run while it is active.
-    row("live-run-deletable", Kind::FullLifecycle, Nemesis::None, &["S3"]),
+    row("live-run-deletable", Kind::FullLifecycle, Nemesis::None, &[S3]),
     // Runs must end while workers still hold leases in them.
-    row("cancel-does-not-fence", Kind::FullLifecycle, Nemesis::None, &["S2", "S3", "L"]),
+    row("cancel-does-not-fence", Kind::FullLifecycle, Nemesis::None, &[S2, S3, L]),
     // Claim requests must target several different runs.
-    row("run-of-claim-ignored", Kind::FullLifecycle, Nemesis::None, &["S3", "S4", "L"]),
-    row("residual-overlaps", Kind::SplitCorrectness, Nemesis::None, &["S4"]),
-    row("op-log-forgotten", Kind::CheckpointFence, Nemesis::FlakyLinks, &["S5", "L"]),
-    row("op-id-conflict-unchecked", Kind::CheckpointFence, Nemesis::None, &["S5"]),
-    row("op-log-after-lease", Kind::CheckpointFence, Nemesis::None, &["S5"]),
-    row("cursor-moves-back", Kind::CheckpointFence, Nemesis::None, &["S7", "L"]),
-    row("cursor-leaves-range", Kind::SplitCorrectness, Nemesis::None, &["S7", "L"]),
-    row("release-forgets-cursor", Kind::CheckpointFence, Nemesis::None, &["S7", "S8", "L"]).failing(&[(ELLE, "L")]),
-    row("ack-before-sync", Kind::CrashRecovery, Nemesis::KillRandomNode, &["S8", "S2", "L"]),
-    row("ack-before-commit", Kind::FullPartition, Nemesis::PartitionRandomHalves, &["S8", "S2", "L"]),
+    row("run-of-claim-ignored", Kind::FullLifecycle, Nemesis::None, &[S3, S4, L]),
+    row("residual-overlaps", Kind::SplitCorrectness, Nemesis::None, &[S4]),
+    row("op-log-forgotten", Kind::CheckpointFence, Nemesis::FlakyLinks, &[S5, L]),
+    row("op-id-conflict-unchecked", Kind::CheckpointFence, Nemesis::None, &[S5]),
+    row("op-log-after-lease", Kind::CheckpointFence, Nemesis::None, &[S5]),
+    row("cursor-moves-back", Kind::CheckpointFence, Nemesis::None, &[S7, L]),
+    row("cursor-leaves-range", Kind::SplitCorrectness, Nemesis::None, &[S7, L]),
+    row("release-forgets-cursor", Kind::CheckpointFence, Nemesis::None, &[S7, S8, L]).failing(&[(ELLE, L)]),
+    row("ack-before-sync", Kind::CrashRecovery, Nemesis::KillRandomNode, &[S8, S2, L]),
+    row("ack-before-commit", Kind::FullPartition, Nemesis::PartitionRandomHalves, &[S8, S2, L]),
     // The node detects that acknowledged entries are missing, and stops.
-    row("restart-drops-tail", Kind::CrashRecovery, Nemesis::KillRandomNode, &["S8", "S2", "L", "node"]),
+    row("restart-drops-tail", Kind::CrashRecovery, Nemesis::KillRandomNode, &[S8, S2, L]).or(&[NODE]),
     // A new node catches up from a snapshot, and then receives retries of requests that other nodes have answered.
-    row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
+    row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &[S5, S2, L]).or(&[NODE]),
     // A restarted node rebuilds its op logs from a snapshot.
-    row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[DIGEST, CONTRACT]),
+    row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[]).or(&[DIGEST, CONTRACT]),
     // The nodes compare their states after each restart, and log a difference as an error.
-    row("entry-applied-differently", Kind::CrashRecovery, Nemesis::KillRandomNode, &["node"]),
+    row("entry-applied-differently", Kind::CrashRecovery, Nemesis::KillRandomNode, &[]).or(&[NODE]),
     of_contract("limit-off-by-one"),
     of_contract("lease-length-unchecked"),
-    row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
-    row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
+    row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &[L, S7, S8, S2]),
+    row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &[L, S7, S8, S2]),
     // Gossip must be relayed through a third node, which needs a bridge partition. A run's first partition is
     // never a bridge.
     Planted {
         min_time_limit: 45,
         needs: Some(|plan| plan.has(|action| matches!(action, Action::StartPartition(PartitionShape::Bridge(_), _)))),
-        ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
+        ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &[G1, G2])
     },
     // A node that was cut off must exchange its old values before a push replaces them. That is rare, so it needs many partitions.
     Planted {
         min_time_limit: 90,
         interval: Some(2),
-        ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::PartitionRandomNode, &["G1", "G2"])
+        ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::PartitionRandomNode, &[G1, G2])
     },
     // The leader must stay slow for longer than the 15 s that it has to hand over.
     Planted {
@@ -208,14 +223,14 @@ pub const ALL: &[Planted] = &[
         needs: Some(|plan| {
             plan.has(|action| matches!(action, Action::SlowDisk(SlowNodes::One(FaultTarget::Leader(_)), 200..)))
         }),
-        ..row("slow-leader-stays", Kind::ShardAcquisition, Nemesis::SlowDisk, &["A1"])
+        ..row("slow-leader-stays", Kind::ShardAcquisition, Nemesis::SlowDisk, &[A1])
     },
     of_narrow_links("heartbeats-behind-entries"),
     of_narrow_links("transfer-time-ignored"),
     // A node that finds durable writes missing refuses to start.
-    always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),
-    row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
-    row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
+    always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[NODE])),
+    row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[NODE]),
+    row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[NODE]),
     Planted { nemesis: Nemesis::PowerLoss, ..of_scanner("scan-page-no-sync") },
     of_scanner("scan-checkpoint-before-store"),
     always(Planted { failing_seed: Some(842_242_047), ..of_scanner("scan-report-reads-orphans") }),
@@ -224,7 +239,7 @@ pub const ALL: &[Planted] = &[
     of_scanner("scan-keeps-refused-page"),
     Planted {
         needs: Some(restarts_between_retries),
-        ..with_long_faults(row("backoff-uncapped", Kind::CrashRecovery, Nemesis::KillRandomNode, &["A2", "A1"]))
+        ..with_long_faults(row("backoff-uncapped", Kind::CrashRecovery, Nemesis::KillRandomNode, &[A2, A1]))
     },
     always(Planted { failing_seed: Some(697_609_101), ..of_waits("cancel-blocks-queue", 15) }),
     of_waits("release-wakes-no-waiter", 15),
@@ -232,29 +247,29 @@ pub const ALL: &[Planted] = &[
     // A follower must hear the leader, and be unable to respond.
     Planted {
         needs: Some(|plan| plan.has(|action| matches!(action, Action::StartPartition(PartitionShape::Mute(_), _)))),
-        ..with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"]))
+        ..with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &[A4]))
     },
-    row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
-    row("job-results-no-sync", Kind::JobWithFailures, Nemesis::PowerLoss, &["S4"]),
-    always(row(lock::IGNORES_FENCE, Kind::Lock, Nemesis::None, &["S2"])),
+    row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &[S4]),
+    row("job-results-no-sync", Kind::JobWithFailures, Nemesis::PowerLoss, &[S4]),
+    always(row(lock::IGNORES_FENCE, Kind::Lock, Nemesis::None, &[S2])),
     // The item must be added again and claimed while its last owner still works.
-    Planted { min_time_limit: 20, ..row("removal-ends-lease", Kind::Rebalance, Nemesis::None, &["S1"]) },
+    Planted { min_time_limit: 20, ..row("removal-ends-lease", Kind::Rebalance, Nemesis::None, &[S1]) },
 ];
 
-const fn of_property(property: &'static str, name: &'static str, violates: &'static [&'static str]) -> Planted {
+const fn of_property(property: &'static str, name: &'static str, violates: &'static [Invariant]) -> Planted {
     Planted { property: Some(property), ..row(name, Kind::LeaseExclusivity, Nemesis::PauseRandomNode, violates) }
 }
 
 /// For each main property of the report, a bug that fails its row in Jepsen's default run.
 pub const OF_PROPERTIES: &[Planted] = &[
-    of_property("linearizability", "stale-read", &["L", "S2", "S7", "S8"]),
-    of_property("fences", "fence-unchecked", &["S2"]).failing(&[(CLOJURE, "S2")]),
-    of_property("gossip-convergence", "gossip-ignores-updates", &["G1"]),
-    of_property("gossip-speed", "gossip-too-rare", &["G2"]),
-    of_property("terminal-states", "done-is-acquirable", &["S3"]).failing(&[(CLOJURE, "S3")]),
-    of_property("split-coverage", "split-drops-boundary", &["S4"]).failing(&[(CLOJURE, "S4")]),
-    of_property("exactly-once", "scan-resumes-one-key-late", &["S9"]),
-    of_property("secrets", "scan-drops-last-finding", &["S9"]),
+    of_property("linearizability", "stale-read", &[L, S2, S7, S8]),
+    of_property("fences", "fence-unchecked", &[S2]).failing(&[(CLOJURE, S2)]),
+    of_property("gossip-convergence", "gossip-ignores-updates", &[G1]),
+    of_property("gossip-speed", "gossip-too-rare", &[G2]),
+    of_property("terminal-states", "done-is-acquirable", &[S3]).failing(&[(CLOJURE, S3)]),
+    of_property("split-coverage", "split-drops-boundary", &[S4]).failing(&[(CLOJURE, S4)]),
+    of_property("exactly-once", "scan-resumes-one-key-late", &[S9]),
+    of_property("secrets", "scan-drops-last-finding", &[S9]),
 ];
 
 /// The nemeses that are not needed to catch any planted bug, each with the reason for keeping it.
@@ -302,7 +317,7 @@ mod tests {
 
     #[test]
     fn each_of_s1_to_s4_has_a_bug_that_make_test_checks() {
-        for id in ["S1", "S2", "S3", "S4"] {
+        for id in [S1, S2, S3, S4] {
             assert!(ALL.iter().any(|row| row.always && row.violates.contains(&id)), "{id}");
         }
     }
@@ -323,14 +338,14 @@ mod tests {
     #[test]
     fn each_main_property_has_a_bug() {
         let properties: Vec<&str> = OF_PROPERTIES.iter().filter_map(|row| row.property).collect();
-        assert_eq!(properties, gossip_check::report::MAIN_PROPERTIES);
+        assert_eq!(properties, gossip_check::guarantees::Property::MAIN.map(|main| main.id));
     }
 
     #[test]
     fn each_checker_of_jepsen_has_a_bug_that_it_must_find_itself() {
         let bugs = ALL.iter().filter(|bug| bug.is_for_jepsen()).chain(OF_PROPERTIES);
         let required: Vec<_> = bugs.flat_map(|bug| bug.checkers).collect();
-        for row in ["S1", "S2", "S3", "S4"].map(|id| (CLOJURE, id)).into_iter().chain([(KNOSSOS, "L"), (ELLE, "L")]) {
+        for row in [S1, S2, S3, S4].map(|id| (CLOJURE, id)).into_iter().chain([(KNOSSOS, L), (ELLE, L)]) {
             assert!(required.contains(&&row), "{row:?}");
         }
     }

@@ -7,8 +7,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-
-use crate::record::result::Status;
+use gossip_check::judge::Validity;
 
 /// Shorter runs have no quiet phase, because it would take much of their time.
 pub const MIN_TIME_LIMIT_S: u64 = 20;
@@ -57,11 +56,11 @@ pub fn violations(nodes: &[Samples<'_>], clients: usize) -> Result<Vec<String>> 
 }
 
 /// The verdict and its explanation, from the result of [`violations`].
-pub fn verdict(found: Result<Vec<String>>) -> (Status, String) {
+pub fn verdict(found: Result<Vec<String>>) -> (Validity, String) {
     match found {
-        Ok(found) if found.is_empty() => (Status::Pass, "every node is at rest, and within its bounds".into()),
-        Ok(found) => (Status::Fail, found.join("; ")),
-        Err(error) => (Status::Unknown, format!("{error:#}")),
+        Ok(found) if found.is_empty() => (Validity::True, "every node is at rest, and within its bounds".into()),
+        Ok(found) => (Validity::False, found.join("; ")),
+        Err(error) => (Validity::Unknown, format!("{error:#}")),
     }
 }
 

@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_check::guarantees::RULES;
 use gossip_check::history::Recording;
-use gossip_check::judge::{Diagnostics, Starvation, Validity, Verdict};
+use gossip_check::judge::{Diagnostics, Starvation, Validity};
 use gossip_client::{Client, Options, Tls};
 use tokio::sync::watch;
 
@@ -32,7 +33,7 @@ use crate::run::mutants;
 use crate::run::progress::Progress;
 use crate::run::spec::Spec;
 use crate::run::starvation::{self, Measured, Monitor};
-use crate::run::verdict::{Conditions, OUT_OF_RESOURCES, RULES};
+use crate::run::verdict::Conditions;
 
 /// The timeout for one attempt of a worker's call.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -43,10 +44,6 @@ const CLOSING_LEASE: Duration = Duration::from_secs(10);
 /// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The overall verdict, including failures outside the history.
-    pub validity: Validity,
-    /// The checker's verdict, with the failures outside the history attached.
-    pub verdict: Verdict,
     /// The summary that `result.json` holds.
     pub result: RunResult,
     /// The folder of the results.
@@ -208,7 +205,7 @@ impl Run {
         // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
         tokio::task::block_in_place(|| {
             let mut outcome = store.judge(self, &Recording { ops, ..Recording::default() }, diagnostics, times)?;
-            if outcome.validity == Validity::False {
+            if outcome.result.verdict == Validity::False {
                 let errors = cluster.nodes.iter().filter_map(|node| node.archive_data(folder.path()).err());
                 outcome.unwritten.extend(errors.map(|error| format!("{error:#}")));
             }
@@ -373,7 +370,8 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> V
 fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<String>, lack: Option<String>) {
     match lack {
         Some(lack) => {
-            diagnostics.harness.push(format!("{OUT_OF_RESOURCES}: {lack}"));
+            diagnostics.out_of_resources = true;
+            diagnostics.harness.push(format!("the machine ran out of resources: {lack}"));
             diagnostics.harness.extend(failures);
         }
         None => drop(diagnostics.system.splice(..0, failures)),

@@ -1,29 +1,17 @@
 //! The pass criteria for a run of a workload under a nemesis.
 
 use gossip_check::faults::{Fault, HEAL, LARGE_WRITE};
+use gossip_check::guarantees::Invariant;
 use gossip_check::history::{Op, Recording};
-use gossip_check::invariants::Invariant;
-use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Starvation, Verdict, judge_recording};
+use gossip_check::judge::{Checker, Diagnostics, Options, RequiredEvent, Starvation, Verdict, judge_recording};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
 use crate::faults::schedule::Nemesis;
 use crate::load::workload::Kind;
-use crate::record::result::CheckerResult;
 use crate::record::{coverage, events};
 use crate::run::node_load::NodeLoad;
 use crate::run::starvation::{self, Period};
-
-/// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
-///
-/// * 0: the first Jepsen suite, which had its own workloads and coverage checks.
-/// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
-/// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
-/// * 3: also forbids declaring a reachable node dead, and checks availability.
-/// * 4: requires events that could have violated S1 to S4, S7 and S8, instead of any response.
-/// * 5: also forbids elections without a fault.
-/// * 6: also requires a cause for each error of a call.
-pub const RULES: u32 = 6;
 
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
@@ -31,9 +19,6 @@ pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
 /// A change of leader takes up to two timeouts until the first round of votes. If that round fails, the timeout
 /// doubles.
 const TIMEOUTS_PER_ELECTION: i64 = 6;
-
-/// The start of the harness problem that reports a full disk or another exhausted resource.
-pub const OUT_OF_RESOURCES: &str = "the machine ran out of resources";
 
 /// How much of its schedule a run executed.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
@@ -49,7 +34,7 @@ pub struct Steps {
 /// Run metadata that affects the verdict but is not in the history.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Conditions {
-    /// See [`RULES`].
+    /// See [`gossip_check::guarantees::RULES`].
     pub rules: u32,
     /// `None` if the steps were not counted.
     pub steps: Option<Steps>,
@@ -79,7 +64,7 @@ pub struct Conditions {
     pub coverage: events::Counts,
     /// The results of the checkers whose input is not in the history.
     #[serde(default)]
-    pub checkers: Vec<CheckerResult>,
+    pub checkers: Vec<Checker>,
 }
 
 /// The defaults for a run that stored no conditions.
@@ -135,7 +120,7 @@ impl Criteria<'_> {
     /// the verdict.
     pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Verdict {
         let mut options = self.options(&recording.ops);
-        if diagnostics.harness.iter().any(|problem| problem.starts_with(OUT_OF_RESOURCES)) {
+        if diagnostics.out_of_resources {
             // Nodes may have died, which the history does not show.
             options.availability_of = None;
         }
@@ -149,7 +134,7 @@ impl Criteria<'_> {
             .notes
             .extend(coverage::summary(&self.conditions.coverage).map(|line| format!("contract coverage: {line}")));
         diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
-        judge_recording(recording, &options).with_checkers(self.conditions.checkers.iter().map(Into::into).collect())
+        judge_recording(recording, &options).with_checkers(self.conditions.checkers.clone())
     }
 
     fn check_schedule(&self, ops: &[Op], diagnostics: &mut Diagnostics) {
@@ -179,18 +164,20 @@ impl Criteria<'_> {
     }
 
     fn options(&self, ops: &[Op]) -> Options {
+        let applies = |id: Invariant| id.since() <= self.conditions.rules;
         let mut options = Options {
+            invariants: Invariant::ALL.iter().copied().filter(|&id| applies(id)).collect(),
             required: self.workload.required().into_iter().collect(),
             rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
             must_happen: self.must_happen(),
             starvation: self.conditions.starvation(self.zero_ms),
-            availability_of: (self.conditions.rules >= 3).then(|| self.nodes.to_vec()),
+            availability_of: applies(Invariant::A1).then(|| self.nodes.to_vec()),
             election_time_ns: self.conditions.election_time_ns(),
             forbid_false_deaths: self.conditions.rules >= 3,
             // Older builds do not promise it.
-            stable_leader: self.conditions.rules >= 5 && !self.nemesis.rows().any(|row| row.needs_old_bin),
+            stable_leader: applies(Invariant::A5) && !self.nemesis.rows().any(|row| row.needs_old_bin),
             delays: starvation::delays_in_history(&self.conditions.delays, &self.conditions.node_load, self.zero_ms),
-            checks_errors: self.conditions.rules >= 6,
+            checks_errors: applies(Invariant::Errors),
             ..Options::default()
         };
         if self.conditions.rules < 4 {
@@ -305,6 +292,7 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
 
 #[cfg(test)]
 mod tests {
+    use gossip_check::guarantees::RULES;
     use gossip_check::history::read_str;
 
     use super::*;

@@ -3,7 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use gossip_maelstrom::report::{Bounds, Report, ReportError, RunSettings, Verdict};
+use gossip_edn::Validity;
+use gossip_maelstrom::report::{Bounds, Report, ReportError, RunSettings};
 use tempfile::TempDir;
 
 const RESULTS: &str = r#"{:stats {:valid? true, :count 4},
@@ -75,7 +76,7 @@ fn an_invalid_run_names_the_checker_and_the_command() {
         .replace(":lost-count 0, :stable-count 2, :valid? true", ":lost-count 1, :stable-count 1, :valid? false");
     let results = results.replace(":lost-latencies nil},\n :valid? true}", ":lost-latencies nil},\n :valid? false}");
     let report = read(&folder(&results, HISTORY), Bounds::default()).expect("a report");
-    assert_eq!(report.verdict, Verdict::Fail);
+    assert_eq!(report.verdict, Validity::False);
     let text = report.to_string();
     assert!(text.contains("Result: FAIL\nConsistency:   Valid: no   Lost messages: 1 (50.0%)"), "{text}");
     assert!(text.contains("Anomalies found: :workload :attempt-count 2 :lost-count 1"), "{text}");
@@ -87,7 +88,7 @@ fn a_run_outside_its_bounds_fails_although_it_is_valid() {
     let root = folder(RESULTS, HISTORY);
     let bounds = Bounds { messages: Some(0.7), median_ms: Some(400.0), max_ms: Some(571.0), ..Bounds::default() };
     let report = read(&root, bounds).expect("a report");
-    assert_eq!(report.verdict, Verdict::Fail);
+    assert_eq!(report.verdict, Validity::False);
     let text = report.to_string();
     assert!(text.contains("Valid: yes"), "{text}");
     let line = "Bounds:        messages per op <= 0.7: no   p50 (ms) < 400: yes   max (ms) < 571: no";
@@ -100,13 +101,13 @@ fn only_the_inclusive_bound_accepts_its_limit() {
     let root = folder(RESULTS, HISTORY);
     let none = Bounds::default();
     let cases = [
-        (Bounds { messages: Some(0.75), ..none }, Verdict::Pass),
-        (Bounds { messages: Some(0.74), ..none }, Verdict::Fail),
-        (Bounds { messages_below: Some(0.76), ..none }, Verdict::Pass),
-        (Bounds { messages_below: Some(0.75), ..none }, Verdict::Fail),
-        (Bounds { median_ms: Some(387.0), max_ms: Some(572.0), ..none }, Verdict::Pass),
-        (Bounds { median_ms: Some(386.0), ..none }, Verdict::Fail),
-        (Bounds { max_ms: Some(571.0), ..none }, Verdict::Fail),
+        (Bounds { messages: Some(0.75), ..none }, Validity::True),
+        (Bounds { messages: Some(0.74), ..none }, Validity::False),
+        (Bounds { messages_below: Some(0.76), ..none }, Validity::True),
+        (Bounds { messages_below: Some(0.75), ..none }, Validity::False),
+        (Bounds { median_ms: Some(387.0), max_ms: Some(572.0), ..none }, Validity::True),
+        (Bounds { median_ms: Some(386.0), ..none }, Validity::False),
+        (Bounds { max_ms: Some(571.0), ..none }, Validity::False),
     ];
     for (bounds, verdict) in cases {
         assert_eq!(read(&root, bounds).expect("a report").verdict, verdict, "{bounds:?}");
@@ -118,9 +119,9 @@ fn convergence_slower_than_log_n_rounds_fails() {
     // A round is 500 + 100 ms, and the bound for 25 nodes is 5 rounds.
     let slowest = |ms: u64| RESULTS.replace("1 571", &format!("1 {ms}"));
     let within = read(&folder(&slowest(3000), HISTORY), Bounds::default()).expect("a report");
-    assert_eq!(within.verdict, Verdict::Pass, "{within}");
+    assert_eq!(within.verdict, Validity::True, "{within}");
     let beyond = read(&folder(&slowest(3001), HISTORY), Bounds::default()).expect("a report");
-    assert_eq!(beyond.verdict, Verdict::Fail);
+    assert_eq!(beyond.verdict, Validity::False);
     let text = beyond.to_string();
     assert!(text.contains("6 rounds of 600 ms   Bound: ceil(log2 25) = 5   Status: BEYOND BOUND"), "{text}");
     assert!(text.contains("Anomalies found: rounds until stable: 6.00 is above 5\n"), "{text}");
@@ -162,10 +163,10 @@ fn expected_errors_count_as_responses() {
 fn unmeasured_bound_or_undecided_checker_is_unknown() {
     let without = RESULTS.replace(":stable-latencies", ":other-latencies");
     let bounds = Bounds { median_ms: Some(400.0), ..Bounds::default() };
-    assert_eq!(read(&folder(&without, HISTORY), bounds).expect("a report").verdict, Verdict::Unknown);
+    assert_eq!(read(&folder(&without, HISTORY), bounds).expect("a report").verdict, Validity::Unknown);
     let unknown = r#"{:workload {:valid? :unknown, :cause :timeout}, :valid? :unknown}"#;
     let report = read(&folder(unknown, HISTORY), Bounds::default()).expect("a report");
-    assert_eq!(report.verdict, Verdict::Unknown);
+    assert_eq!(report.verdict, Validity::Unknown);
     assert!(report.to_string().contains("Anomalies found: :workload :cause :timeout"), "{report}");
 }
 
@@ -206,7 +207,7 @@ fn convergence_after_a_partition_is_counted_from_the_heal() {
         partitioned(&[during.concat(), reading(ms, values), reading(30_000, "[7]")])
     };
     let within = missing_until(25_000, "[]");
-    assert_eq!(within.verdict, Verdict::Pass, "{within}");
+    assert_eq!(within.verdict, Validity::True, "{within}");
     let text = within.to_string();
     assert!(
         text.contains("Nemesis: partition\n")
@@ -216,11 +217,11 @@ fn convergence_after_a_partition_is_counted_from_the_heal() {
     assert!(text.contains("heal + 2000 ms to reconnect   Reads after a heal: 2, the earliest after 5000 ms"), "{text}");
     for values in ["[]", "[8]", "#{}", "()", "nil"] {
         let beyond = missing_until(25_001, values);
-        assert_eq!(beyond.verdict, Verdict::Fail, "{beyond}");
+        assert_eq!(beyond.verdict, Validity::False, "{beyond}");
         assert!(beyond.to_string().contains("rounds until stable after a heal: 6.00 is above 5"), "{beyond}");
     }
     for values in ["[7]", "#{7}", "(8 7)"] {
-        assert_eq!(missing_until(25_001, values).verdict, Verdict::Pass, "{values}");
+        assert_eq!(missing_until(25_001, values).verdict, Validity::True, "{values}");
     }
 }
 
@@ -228,13 +229,13 @@ fn convergence_after_a_partition_is_counted_from_the_heal() {
 fn bound_applies_to_every_period_without_a_partition() {
     let end = [cut(50_000), heal(60_000), reading(70_000, "[7]")].concat();
     for (start, verdict) in [
-        (vec![broadcast(0, "7"), reading(3000, "[]")], Verdict::Pass),
-        (vec![broadcast(0, "7"), reading(3001, "[]")], Verdict::Fail),
-        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(12_000, "[]")], Verdict::Pass),
-        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(12_001, "[]")], Verdict::Fail),
+        (vec![broadcast(0, "7"), reading(3000, "[]")], Validity::True),
+        (vec![broadcast(0, "7"), reading(3001, "[]")], Validity::False),
+        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(12_000, "[]")], Validity::True),
+        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(12_001, "[]")], Validity::False),
         // Healing an already healed partition does not extend the deadline, but a second partition does.
-        (vec![cut(0), broadcast(1, "7"), heal(1000), heal(9000), reading(9001, "[]")], Verdict::Fail),
-        (vec![cut(0), broadcast(1, "7"), heal(1000), cut(2000), heal(9000), reading(9001, "[]")], Verdict::Pass),
+        (vec![cut(0), broadcast(1, "7"), heal(1000), heal(9000), reading(9001, "[]")], Validity::False),
+        (vec![cut(0), broadcast(1, "7"), heal(1000), cut(2000), heal(9000), reading(9001, "[]")], Validity::True),
     ] {
         let report = partitioned(&[start.concat(), end.clone()]);
         assert_eq!(report.verdict, verdict, "{}{report}", start.concat());
@@ -245,7 +246,7 @@ fn bound_applies_to_every_period_without_a_partition() {
 fn a_partition_run_without_a_read_after_a_heal_is_unknown() {
     for end in [reading(9000, "[7]"), heal(9000)] {
         let report = partitioned(&[broadcast(0, "7"), reading(1, "[7]"), cut(1000), end]);
-        assert_eq!(report.verdict, Verdict::Unknown, "{report}");
+        assert_eq!(report.verdict, Validity::Unknown, "{report}");
         assert!(report.to_string().contains("after a heal: not measured in this run"), "{report}");
     }
 }
@@ -261,7 +262,7 @@ fn convergence_is_not_checked_after_an_external_fault() {
         ..RunSettings::default()
     };
     let report = Report::read(&root.path().join("broadcast/20260101T000000.000Z"), settings).expect("a report");
-    assert_eq!(report.verdict, Verdict::Pass);
+    assert_eq!(report.verdict, Validity::True);
     let text = report.to_string();
     assert!(text.contains("Nemesis: partition, pause\n") && text.contains("Status: NOT CHECKED (faults)"), "{text}");
 }
@@ -274,19 +275,19 @@ fn run_that_did_not_test_its_scenario_is_unknown() {
         let report = Report::read(&folder.path().join("broadcast/20260101T000000.000Z"), settings).expect("a report");
         (report.verdict, report.to_string())
     };
-    assert_eq!(report_of(&format!("{HISTORY}{CUT}"), RESULTS, true).0, Verdict::Pass);
+    assert_eq!(report_of(&format!("{HISTORY}{CUT}"), RESULTS, true).0, Validity::True);
     let asked = CUT.replace("[:isolated {\"n1\" #{\"n2\"}}]", ":minority-third");
     let healed = CUT.replace(":start-partition", ":stop-partition");
     for history in [HISTORY.to_owned(), format!("{HISTORY}{asked}"), format!("{HISTORY}{healed}")] {
         let (verdict, text) = report_of(&history, RESULTS, true);
-        assert_eq!(verdict, Verdict::Unknown);
+        assert_eq!(verdict, Validity::Unknown);
         assert!(text.contains("Nemesis: none") && text.contains("the network was never partitioned"), "{text}");
     }
     let (verdict, text) = report_of("", RESULTS, false);
-    assert_eq!(verdict, Verdict::Unknown);
+    assert_eq!(verdict, Validity::Unknown);
     assert!(text.contains("the run had no operations"), "{text}");
     let (verdict, text) = report_of(HISTORY, "{:valid? true, :workload {:valid? true}}", false);
-    assert_eq!(verdict, Verdict::Unknown);
+    assert_eq!(verdict, Validity::Unknown);
     assert!(text.contains("the results have no count of lost values"), "{text}");
 }
 
@@ -296,7 +297,7 @@ fn node_that_never_recovers_makes_the_run_unknown() {
         HISTORY.replace(":ok, :process 1, :f :read, :value [0]", ":info, :process 1, :f :read, :error :net-timeout");
     let root = folder(RESULTS, &silent);
     let report = read(&root, Bounds::default()).expect("a report");
-    assert_eq!(report.verdict, Verdict::Unknown);
+    assert_eq!(report.verdict, Validity::Unknown);
     assert!(report.to_string().contains("n1 did not respond at the end"), "{report}");
 }
 

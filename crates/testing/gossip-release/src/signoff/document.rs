@@ -4,12 +4,13 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::time::Duration;
 
+use gossip_check::judge::Validity;
 use gossip_harness::coverage;
-use gossip_harness::result::Status;
 
 use super::guarantees;
 use crate::counts;
 use crate::environment::{self, Facts};
+use crate::programs::BEFORE_DIGEST;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Tier;
 
@@ -49,8 +50,21 @@ pub(super) struct Document<'a> {
 }
 
 impl Document<'_> {
-    pub(super) fn status(&self) -> Status {
-        rows::worst(self.rows).max(if self.gaps.is_empty() { Status::Pass } else { Status::Unknown })
+    pub(super) fn status(&self) -> Validity {
+        rows::worst(self.rows).max(if self.gaps.is_empty() { Validity::True } else { Validity::Unknown })
+    }
+
+    /// The data by which `tools/ci publish` decides.
+    pub(super) fn to_json(&self) -> serde_json::Value {
+        let origin = self.fact(environment::PROGRAMS);
+        let (archive, sha256) = origin.split_once(BEFORE_DIGEST).unzip();
+        serde_json::json!({
+            "verdict": self.status(),
+            "commit": self.fact(environment::COMMIT),
+            "version": env!("CARGO_PKG_VERSION"),
+            "archive": archive,
+            "sha256": sha256,
+        })
     }
 
     /// The distinct values of an environment entry.
@@ -61,7 +75,7 @@ impl Document<'_> {
     /// The number of planted bugs that were caught, for example `20 of 21`.
     fn caught(&self, tier: Tier) -> String {
         let bugs = self.rows.iter().filter(|row| row.tier == tier && matches!(row.verdict, Verdict::Mutant(_)));
-        let caught = bugs.clone().filter(|row| row.verdict == Verdict::Mutant(Status::Pass));
+        let caught = bugs.clone().filter(|row| row.verdict == Verdict::Mutant(Validity::True));
         match bugs.count() {
             0 => "not run".into(),
             planted => format!("{} of {planted}", caught.count()),
@@ -126,13 +140,14 @@ impl Document<'_> {
         writeln!(f, "| guarantee | verdict | events, local tier | events, Jepsen | planted bugs that it caught |")?;
         writeln!(f, "|---|---|---|---|---|")?;
         for guarantee in guarantees::all() {
-            let [local, jepsen] = Tier::WITH_CLUSTER.map(|tier| guarantee.events(tier, self.rows));
-            let bugs = guarantee.caught(self.rows);
+            let [local, jepsen] = Tier::WITH_CLUSTER.map(|tier| guarantees::events(guarantee, tier, self.rows));
+            let bugs = guarantees::caught(guarantee, self.rows);
             let bugs = match bugs.len() {
                 0..=NAMED_BUGS => names(&bugs),
                 count => format!("{} and {} more", names(&bugs[..NAMED_BUGS]), count - NAMED_BUGS),
             };
-            writeln!(f, "| {} | {} | {local} | {jepsen} | {bugs} |", guarantee.title, guarantee.verdict(self.rows))?;
+            let title = guarantee.title();
+            writeln!(f, "| {title} | {} | {local} | {jepsen} | {bugs} |", guarantees::verdict(guarantee, self.rows))?;
         }
         Ok(())
     }
@@ -142,7 +157,8 @@ impl Document<'_> {
         for tier in Tier::WITH_CLUSTER {
             let fault = |(name, count): (String, u64)| Some(format!("{} {count}", name.strip_prefix(counts::FAULT)?));
             let injected: Vec<String> = rows::total_counts(tier, self.rows).into_iter().filter_map(fault).collect();
-            let notes: Vec<&str> = self.rows.iter().filter(|row| row.tier == tier).flat_map(Row::substitutes).collect();
+            let of_tier = self.rows.iter().filter(|row| row.tier == tier);
+            let notes: Vec<&String> = of_tier.flat_map(|row| &row.substitutes).collect();
             let with_runs = |note| format!("{note} (runs: {})", notes.iter().filter(|other| *other == note).count());
             let substituted: Vec<String> = rows::distinct(&notes).into_iter().map(with_runs).collect();
             writeln!(f, "| {} | {} | {} |", tier.name(), names(&injected), names(&substituted))?;
@@ -201,7 +217,8 @@ impl fmt::Display for Document<'_> {
             self.version
         )?;
         f.write_str(&rows::sections(self.rows))?;
-        let caught = guarantees::all().map(|of| format!("{}: {}", of.title, names(&of.caught(self.rows))));
+        let caught =
+            guarantees::all().map(|of| format!("{}: {}", of.title(), names(&guarantees::caught(of, self.rows))));
         f.write_str(&rows::list("Planted bugs by guarantee", &caught.collect::<Vec<_>>()))
     }
 }

@@ -40,7 +40,8 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
         if Tier::WITH_CLUSTER.contains(&tier) {
             let counts = rows::total_counts(tier, ran);
             let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
-            let unchecked = guarantees::all().filter(|of| of.events(tier, rows) == 0).map(|of| of.id).collect();
+            let is_unchecked = |guarantee: &_| guarantees::events(*guarantee, tier, rows) == 0;
+            let unchecked = guarantees::all().filter(is_unchecked).map(|guarantee| guarantee.id).collect();
             let mut lists: Vec<(&str, Vec<&str>)> = vec![("guarantees that no run checked under faults", unchecked)];
             if tier == Tier::Local {
                 let unreached = Event::ALL.iter().map(|event| event.name()).filter(is_zero).collect();

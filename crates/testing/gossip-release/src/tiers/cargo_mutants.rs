@@ -7,7 +7,7 @@ mod history;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 
 use self::history::History;
 use super::record::{Record, missing_runs};
@@ -92,7 +92,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
 
 /// The verdict and note for one mutation. A timeout is not remembered as caught, because a slow machine can cause one.
 fn verdict(outcome: Outcome, name: &str, history: &mut History) -> (Verdict, &'static str) {
-    let pass = Verdict::Mutant(Status::Pass);
+    let pass = Verdict::Mutant(Validity::True);
     match outcome {
         Outcome::Caught => {
             history.add(name, true);
@@ -101,7 +101,7 @@ fn verdict(outcome: Outcome, name: &str, history: &mut History) -> (Verdict, &'s
         Outcome::Timeout => (pass, "a test timed out"),
         Outcome::Unviable => (pass, "it does not compile"),
         Outcome::Missed => match history.add(name, false) {
-            Some(true) => (Verdict::Mutant(Status::Fail), "a test caught it on an earlier night"),
+            Some(true) => (Verdict::Mutant(Validity::False), "a test caught it on an earlier night"),
             Some(false) => (Verdict::Survived, "it also survived on an earlier night"),
             None => {
                 (Verdict::Survived, "new survivor: add a test, or exclude it with a reason in tools/cargo-mutants.toml")

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 use serde::Deserialize;
 
 use super::record::Record;
@@ -62,9 +62,9 @@ fn step_rows(steps: &[Step], command: &str) -> Vec<Row> {
     let [passed, failed, skipped] =
         [StepResult::Passed, StepResult::Failed, StepResult::Skipped].map(|result| with(result).count());
     let status = match (failed, passed) {
-        (0, 0) => Status::Unknown,
-        (0, _) => Status::Pass,
-        _ => Status::Fail,
+        (0, 0) => Validity::Unknown,
+        (0, _) => Validity::True,
+        _ => Validity::False,
     };
     let failures: Vec<String> =
         with(StepResult::Failed).map(|step| format!("failed: {} ({})", step.name, step.detail)).collect();
@@ -88,12 +88,12 @@ pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
         command.arg(check);
         let exit = process::run_logged(command, &record.new_path(&log)?)?;
         let (verdict, note) = match exit.0 {
-            Some(0) => (Verdict::Test(Status::Pass), String::new()),
+            Some(0) => (Verdict::Test(Validity::True), String::new()),
             Some(127) => {
                 (Verdict::Skipped, format!("the check's tool or the last release's commit is missing; see {log}"))
             }
             // The linters' exit code for a breaking change.
-            Some(100) => (Verdict::Test(Status::Fail), format!("{exit}; see {log}")),
+            Some(100) => (Verdict::Test(Validity::False), format!("{exit}; see {log}")),
             _ => (Verdict::Test(exit.status()), format!("{exit}; see {log}")),
         };
         record.add(Row {

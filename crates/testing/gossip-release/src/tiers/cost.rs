@@ -1,7 +1,7 @@
 //! The tier `cost`: counts the work of the nodes, and compares it with the last release.
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 use serde::Deserialize;
 
 use super::record::Record;
@@ -41,9 +41,9 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
 fn row(Cost { name, value, last_release }: Cost) -> Row {
     let row = if value > last_release * MAX_RATIO {
         let note = format!("{:.1} % above the last release", (value / last_release - 1.0) * 100.0);
-        Row::new(Tier::Cost, &name, Verdict::Test(Status::Fail), note)
+        Row::new(Tier::Cost, &name, Verdict::Test(Validity::False), note)
     } else {
-        Row::new(Tier::Cost, &name, Verdict::Test(Status::Pass), "")
+        Row::new(Tier::Cost, &name, Verdict::Test(Validity::True), "")
     };
     Row {
         checks: format!("{} {value}, last-release {last_release}", counts::COST),

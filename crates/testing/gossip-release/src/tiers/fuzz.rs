@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 
 use super::record::Record;
 use crate::process;
@@ -19,7 +19,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let mut command = process::command("tools/fuzz");
     command.env("FUZZ_SECONDS", &seconds).env("FUZZ_SEED", &seed).env("FUZZ_OUT", record.new_path("fuzz")?);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
-    let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
+    let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
         seconds: Some(started.elapsed().as_secs()),
         command: format!("FUZZ_SECONDS={seconds} FUZZ_SEED={seed} tools/fuzz"),

@@ -1,7 +1,8 @@
 //! The tier `local`: the planned runs, on processes of this machine.
 
 use anyhow::Result;
-use gossip_harness::result::{RunResult, Status};
+use gossip_check::judge::Validity;
+use gossip_harness::result::RunResult;
 use gossip_harness::schedule::Planner;
 use serde::Deserialize;
 
@@ -21,7 +22,7 @@ struct Summary {
 #[derive(Debug, Deserialize)]
 struct SummaryRun {
     seed: u64,
-    verdict: Status,
+    verdict: Validity,
     why: String,
     reproduction: String,
     /// Missing if the harness could not complete the run.
@@ -69,16 +70,17 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     let exit = process::run_quietly(command, &out.join(format!("{name}.log")))?;
 
     let row =
-        |status: Status, note| Row::new(Tier::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
+        |status: Validity, note| Row::new(Tier::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
     let Ok(Summary { runs: [ended] }) = process::read_result(&file) else {
         let note = format!("no result, {exit}; see {name}.log");
-        let row = Row { command: format!("{program} {}", arguments.join(" ")), ..row(Status::Unknown, note) };
+        let row = Row { command: format!("{program} {}", arguments.join(" ")), ..row(Validity::Unknown, note) };
         return Ok(Attempt { row, is_repeatable: false });
     };
-    let status = ended.verdict.max(ended.result.as_ref().map_or(Status::Unknown, |result| result.verdict));
+    let status = ended.verdict.max(ended.result.as_ref().map_or(Validity::Unknown, |result| result.verdict));
     let mismatch = (exit.status() != status).then(|| format!("{exit} does not match the result"));
-    let is_repeatable =
-        status == Status::Unknown && mismatch.is_none() && ended.result.as_ref().is_some_and(|result| result.retryable);
+    let is_repeatable = status == Validity::Unknown
+        && mismatch.is_none()
+        && ended.result.as_ref().is_some_and(|result| result.retryable);
     let note = rows::note(&[], [ended.why].into_iter().chain(mismatch));
     let row = Row { seed: ended.seed.to_string(), command: ended.reproduction, ..row(status, note) };
     Ok(Attempt { row: row.with_result(ended.result.as_ref()), is_repeatable })

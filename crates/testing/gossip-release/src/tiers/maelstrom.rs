@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 use serde::Deserialize;
 
 use super::record::{Record, missing_runs};
@@ -31,7 +31,7 @@ struct Run {
 /// The result file of `maelstrom_gossip report`.
 #[derive(Debug, Deserialize)]
 struct Report {
-    verdict: Status,
+    verdict: Validity,
     nodes: usize,
     nemesis: String,
     seconds: f64,
@@ -55,12 +55,12 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
 
 fn row(store: &Path, Run { name, exit }: &Run) -> Row {
     let exit = Exit(Some(*exit));
-    let row = |status: Status, note: String| Row {
+    let row = |status: Validity, note: String| Row {
         command: format!("make maelstrom ARGS={name}"),
         ..Row::new(Tier::Maelstrom, name, Verdict::Test(status.max(exit.status())), note)
     };
     let Ok(mut report) = process::read_result::<Report>(&store.join(name).join("result.json")) else {
-        return row(Status::Unknown, "no report; see maelstrom.log".into());
+        return row(Validity::Unknown, "no report; see maelstrom.log".into());
     };
     if exit.status() != report.verdict {
         report.anomalies.push(format!("{exit}; see maelstrom.log"));

@@ -1,7 +1,7 @@
 //! Runs the checks that planted bugs are caught, locally and with Jepsen.
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 
 use super::record::{Record, missing_runs};
 use crate::jepsen_mutants::{CONTROL, KNOWN_SEED, PROPERTIES, Search, Searcher, Searches};
@@ -46,10 +46,10 @@ fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
             CONTROL => ("no bug (control)", Verdict::Test(search.verdict), String::new()),
             name => (name, Verdict::Mutant(search.verdict), format!("{repeat} {name}")),
         };
-        let prefix = if verdict == Verdict::Mutant(Status::Pass) { "caught by " } else { "" };
+        let prefix = if verdict == Verdict::Mutant(Validity::True) { "caught by " } else { "" };
         let note = format!("{}: {prefix}{}", search.workload, search.describe().replace("**", ""));
         // The description of a search without a verdict has its reasons already.
-        let earlier = if search.verdict == Status::Unknown { &[] } else { &search.unknown_runs[..] };
+        let earlier = if search.verdict == Validity::Unknown { &[] } else { &search.unknown_runs[..] };
         Row {
             checks: counts::failures(&search.violated, &search.failed_properties).join(", "),
             nemesis: search.nemesis.clone(),

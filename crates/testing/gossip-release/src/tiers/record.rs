@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Result;
+use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
-use gossip_harness::result::Status;
 
 use super::progress::Progress;
 use crate::comparison;
@@ -79,7 +79,7 @@ impl<'a> Record<'a> {
         if process::is_interrupted() {
             return Some("interrupted by a signal");
         }
-        let must_stop = self.settings.selection.fail_fast && rows::worst(&self.rows) == Status::Fail;
+        let must_stop = self.settings.selection.fail_fast && rows::worst(&self.rows) == Validity::False;
         must_stop.then_some("--fail-fast stopped at the first failure")
     }
 
@@ -134,7 +134,7 @@ impl<'a> Record<'a> {
         let mut progress = self.remove_finished(&mut steps, length);
         let finish = |(name, row): (String, Row)| {
             let [what, nemesis, nodes, seed, verdict, seconds, ..] = row.cells();
-            let note = row.note.clone();
+            let note = row.full_note();
             self.add(row)?;
             self.end_step(&name)?;
             stdout::line(format_args!(
@@ -174,13 +174,13 @@ impl<'a> Record<'a> {
 
     /// Adds the rows from one program's result file. A missing file, or an exit code that is worse than the rows, adds a row too.
     pub(super) fn add_result(&mut self, tier: Tier, exit: Exit, log: &str, rows: Result<Vec<Row>>) -> Result<()> {
-        let whole = |status: Status, problem: &str| {
+        let whole = |status: Validity, problem: &str| {
             Row::new(tier, "entire tier", Verdict::Test(status), format!("{exit}, {problem}; see {log}"))
         };
         let mut rows =
-            rows.unwrap_or_else(|error| vec![whole(exit.status().max(Status::Unknown), &format!("{error:#}"))]);
+            rows.unwrap_or_else(|error| vec![whole(exit.status().max(Validity::Unknown), &format!("{error:#}"))]);
         if rows.is_empty() {
-            rows.push(whole(exit.status().max(Status::Unknown), "and nothing was run"));
+            rows.push(whole(exit.status().max(Validity::Unknown), "and nothing was run"));
         } else if exit.status() > rows::worst(&rows) {
             rows.push(whole(exit.status(), "although no test result explains this exit code"));
         }
@@ -196,10 +196,10 @@ impl<'a> Record<'a> {
     }
 
     /// The worst verdict. It is never a pass until the run has finished, or if an explicitly selected tier skipped anything.
-    pub(crate) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Validity {
         let named = !self.settings.selection.tiers.is_empty();
         let skipped = self.rows.iter().any(|row| row.verdict == Verdict::Skipped);
-        let best = if !self.finished || (named && skipped) { Status::Unknown } else { Status::Pass };
+        let best = if !self.finished || (named && skipped) { Validity::Unknown } else { Validity::True };
         rows::worst(&self.rows).max(best)
     }
 

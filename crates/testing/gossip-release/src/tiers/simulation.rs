@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 use serde::Deserialize;
 
 use super::record::Record;
@@ -24,7 +24,7 @@ struct Sweep {
 #[derive(Debug, Deserialize)]
 struct Level {
     level: String,
-    verdict: Status,
+    verdict: Validity,
     first_seed: u64,
     seeds: u64,
     applies: u64,
@@ -59,7 +59,7 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     let mut command = process::command("tools/sim-client");
     command.args(options).env("GOSSIP_STORE", record.new_path(plan::CLIENT_SIMULATION)?);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
-    let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
+    let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
         command: format!("make sim-client ARGS='{}'", options.join(" ")),
         seed,
@@ -117,7 +117,7 @@ fn row(Level { level, verdict, first_seed, seeds, applies, seconds, unreached, r
         0 => Some("no seed was run".to_owned()),
         _ => (!unreached.is_empty()).then(|| format!("never reached: {}", unreached.join(", "))),
     };
-    let status = if gap.is_some() { verdict.max(Status::Unknown) } else { verdict };
+    let status = if gap.is_some() { verdict.max(Validity::Unknown) } else { verdict };
     let note = reasons.into_iter().chain(gap).next().unwrap_or_default();
     Row {
         nemesis: "drawn".into(),

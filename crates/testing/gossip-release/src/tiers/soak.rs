@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use gossip_harness::result::Status;
+use gossip_check::judge::Validity;
 
 use super::record::Record;
 use crate::rows::{Row, Verdict};
@@ -22,7 +22,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let mut command = process::command(PROGRAM);
     command.args(options);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
-    let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
+    let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
         seconds: Some(started.elapsed().as_secs()),
         command: format!("{PROGRAM} {}", options.join(" ")),

@@ -24,9 +24,9 @@ fn only_the_archive_of_a_valid_sign_off_is_published() {
     let publish = "(cd target/artifacts/packages && sha256sum gossip* >SHA256SUMS) && \
                    GITHUB_SERVER_URL=server GITHUB_REPOSITORY=repository tools/ci publish v1";
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is not valid");
-    checkout.expect(0, "sed -i '/^| verdict/s/unknown/valid/' signoff-1.md");
+    checkout.expect(0, "sed -i s/UNKNOWN/PASS/ target/signoff/1/signoff.json");
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another version");
-    checkout.expect(0, "sed -i '/^| version of the programs/c| version of the programs | 1 |' signoff-1.md");
+    checkout.expect(0, r#"sed -i '/"version"/s/: ".*"/: "1"/' target/signoff/1/signoff.json"#);
     for other_package in [
         "touch gossip-unlisted.deb SHA256SUMS",
         "cp ../packages/gossip* . && echo untested | tee -a gossip* && sha256sum gossip* >SHA256SUMS",

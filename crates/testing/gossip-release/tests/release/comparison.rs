@@ -1,6 +1,7 @@
 //! Tests of the comparison with an earlier night.
 
-use gossip_harness::result::{RunResult, Status};
+use gossip_check::judge::Validity;
+use gossip_harness::result::RunResult;
 
 use crate::checkout::assert_line;
 use crate::jepsen_stub::{answer, checkout, pass, prepare, result, violation};
@@ -10,8 +11,8 @@ const NOTHING: &str = "- no new failure, longer outage, higher cost or lost cove
 
 #[test]
 fn the_summary_lists_only_what_is_new() {
-    let outage = |seconds| answer(&RunResult { longest_healthy_outage_s: Some(seconds), ..result(Status::Pass) }, 0);
-    let unchecked = answer(&RunResult { checks: Default::default(), ..result(Status::Pass) }, 0);
+    let outage = |seconds| answer(&RunResult { longest_healthy_outage_s: Some(seconds), ..result(Validity::True) }, 0);
+    let unchecked = answer(&RunResult { checks: Default::default(), ..result(Validity::True) }, 0);
     let checkout = checkout();
     checkout.expect(0, NIGHT);
     for (answer, code, line) in [

@@ -1,6 +1,7 @@
 //! Tests of the nightly tiers `jepsen` and `jepsen-mutants`.
 
-use gossip_harness::result::{RunResult, Status};
+use gossip_check::judge::Validity;
+use gossip_harness::result::RunResult;
 use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
 
@@ -49,13 +50,13 @@ fn results_of_the_real_checker_decide_the_row() {
 #[test]
 fn the_worse_of_result_and_exit_code_counts() {
     for (verdict, exit, code) in [
-        (Status::Pass, 0, 0),
-        (Status::Fail, 0, 1),
-        (Status::Fail, 255, 1),
-        (Status::Unknown, 0, 2),
-        (Status::Pass, 1, 1),
-        (Status::Pass, 2, 2),
-        (Status::Pass, 255, 2),
+        (Validity::True, 0, 0),
+        (Validity::False, 0, 1),
+        (Validity::False, 255, 1),
+        (Validity::Unknown, 0, 2),
+        (Validity::True, 1, 1),
+        (Validity::True, 2, 2),
+        (Validity::True, 255, 2),
     ] {
         let checkout = one_run(&[answer(&result(verdict), exit), pass()], code, 1);
         assert_eq!(checkout.read("out/rows.tsv").contains("does not match the result"), code != 0);
@@ -75,7 +76,7 @@ fn an_unknown_run_is_repeated_at_most_twice_and_all_attempts_are_kept() {
     }
     one_run(&[harness_failure(), harness_failure(), harness_failure(), pass()], 2, 3);
     one_run(&[harness_failure(), violation(&["node"]), pass()], 1, 2);
-    one_run(&[answer(&RunResult { retryable: true, ..result(Status::Fail) }, 255), pass()], 1, 1);
+    one_run(&[answer(&RunResult { retryable: true, ..result(Validity::False) }, 255), pass()], 1, 1);
 }
 
 #[test]
@@ -111,7 +112,7 @@ fn a_bug_is_missed_if_a_checker_that_must_find_it_stays_silent() {
     let failed = RunResult {
         violated: vec!["S1".into()],
         violated_by_checker: violated_by_checker.into(),
-        ..result(Status::Fail)
+        ..result(Validity::False)
     };
     prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[answer(&failed, 1)]);
     checkout.expect(1, "tools/jepsen-mutants acquire-ignores-live-lease");
@@ -273,7 +274,8 @@ fn a_bug_is_caught_only_by_a_guarantee_that_it_breaks() {
     let failed_checkers = vec!["Knossos".into(), "replay".into()];
     let violated_by_checker =
         [("Knossos", "L"), ("Clojure S1-S4", "S1")].map(|(row, id)| (row.into(), vec![id.into()])).into();
-    let caught = RunResult { violated: vec!["L".into()], failed_checkers, violated_by_checker, ..result(Status::Fail) };
+    let caught =
+        RunResult { violated: vec!["L".into()], failed_checkers, violated_by_checker, ..result(Validity::False) };
     prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[violation(&["S6"]), answer(&caught, 1)]);
     prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[violation(&["node"]), pass()]);
     checkout.expect(1, "tools/jepsen-mutants acquire-ignores-live-lease fence-unchecked");

@@ -1,7 +1,8 @@
 //! Tests of how the Jepsen tiers use several clusters, each with one JVM.
 
+use gossip_check::judge::Validity;
 use gossip_harness::mutants;
-use gossip_harness::result::{RunResult, Status};
+use gossip_harness::result::RunResult;
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{answer, calls, caught, checkout, pass, prepare, result, unknown, violation};
@@ -22,7 +23,8 @@ fn after(condition: &str, answer: &str) -> String {
 fn concurrent_runs_keep_their_own_verdicts_logs_and_folders() {
     let checkout = checkout();
     checkout.write("jepsen/gossip-rs/store-2/run/report.txt", "another report");
-    let failure = RunResult { violated: vec!["S1".into()], folder: Some("store-2/run".into()), ..result(Status::Fail) };
+    let failure =
+        RunResult { violated: vec!["S1".into()], folder: Some("store-2/run".into()), ..result(Validity::False) };
     // Each has written its result before the other ends.
     for (nemesis, other, answer) in [("none", "membership", pass()), ("membership", "none", answer(&failure, 1))] {
         let wait = after(&format!("[[ -e {other} ]]"), "exit $code");

@@ -1,7 +1,8 @@
 //! Replaces `jepsen/gossip-rs/bin/run`, which needs containers. It returns prepared result files and exit codes.
 
+use gossip_check::judge::Validity;
 use gossip_harness::mutants::Planted;
-use gossip_harness::result::{RunResult, Status};
+use gossip_harness::result::RunResult;
 
 use crate::checkout::Checkout;
 
@@ -40,7 +41,7 @@ pub(crate) fn checkout() -> Checkout {
     checkout.script("docker/programs", "cargo build >&2 && echo target/release");
     checkout.script("docker/compose", "echo openjdk 21.0");
     checkout.write("jepsen/gossip-rs/store/run/report.txt", "a report");
-    checkout.write("answers/default/0", &answer(&result(Status::Pass), 0));
+    checkout.write("answers/default/0", &answer(&result(Validity::True), 0));
     checkout
 }
 
@@ -56,7 +57,7 @@ pub(crate) fn calls(checkout: &Checkout, text: &str) -> usize {
     checkout.read("calls").lines().filter(|line| line.contains(text)).count()
 }
 
-pub(crate) fn result(verdict: Status) -> RunResult {
+pub(crate) fn result(verdict: Validity) -> RunResult {
     RunResult {
         events: Default::default(),
         coverage: Default::default(),
@@ -88,31 +89,32 @@ pub(crate) fn answer(result: &RunResult, exit: u8) -> String {
 }
 
 pub(crate) fn pass() -> String {
-    answer(&result(Status::Pass), 0)
+    answer(&result(Validity::True), 0)
 }
 
 pub(crate) fn violation(ids: &[&str]) -> String {
-    answer(&RunResult { violated: ids.iter().map(|&id| id.into()).collect(), ..result(Status::Fail) }, 1)
+    answer(&RunResult { violated: ids.iter().map(|&id| id.into()).collect(), ..result(Validity::False) }, 1)
 }
 
 /// The result of a run that catches this bug.
 pub(crate) fn caught(bug: &Planted) -> String {
-    let violated = vec![bug.violates[0].into()];
+    let violated = bug.expected().take(1).map(Into::into).collect();
     let failed_properties = bug.property.map(str::to_owned).into_iter().collect();
-    let violated_by_checker = bug.checkers.iter().map(|&(checker, id)| (checker.into(), vec![id.into()])).collect();
-    answer(&RunResult { violated, failed_properties, violated_by_checker, ..result(Status::Fail) }, 1)
+    let violated_by_checker =
+        bug.checkers.iter().map(|&(checker, id)| (checker.into(), vec![id.id().into()])).collect();
+    answer(&RunResult { violated, failed_properties, violated_by_checker, ..result(Validity::False) }, 1)
 }
 
 /// A run with too little evidence.
 pub(crate) fn unknown(reason: &str, exit: u8) -> String {
-    answer(&RunResult { reasons: vec![reason.into()], retryable: true, ..result(Status::Unknown) }, exit)
+    answer(&RunResult { reasons: vec![reason.into()], retryable: true, ..result(Validity::Unknown) }, exit)
 }
 
 pub(crate) fn unexplained(reason: &str, exit: u8) -> String {
     let reasons = vec![reason.to_owned()];
-    answer(&RunResult { unexplained: reasons.clone(), reasons, ..result(Status::Unknown) }, exit)
+    answer(&RunResult { unexplained: reasons.clone(), reasons, ..result(Validity::Unknown) }, exit)
 }
 
 pub(crate) fn harness_failure() -> String {
-    answer(&RunResult { reasons: vec!["SSH timed out".into()], retryable: true, ..result(Status::Unknown) }, 255)
+    answer(&RunResult { reasons: vec!["SSH timed out".into()], retryable: true, ..result(Validity::Unknown) }, 255)
 }

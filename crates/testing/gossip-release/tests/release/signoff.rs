@@ -1,8 +1,9 @@
 //! Tests of the conditions for a valid sign-off.
 
-use gossip_check::report::MAIN_PROPERTIES;
+use gossip_check::guarantees::Property;
+use gossip_check::judge::Validity;
 use gossip_harness::events::Event;
-use gossip_harness::result::{RunResult, Status};
+use gossip_harness::result::RunResult;
 use gossip_harness::{coverage, mutants};
 
 use crate::checkout::{Checkout, assert_line};
@@ -10,13 +11,13 @@ use crate::jepsen_stub::{self, answer, calls, pass, prepare, result, unknown, vi
 
 /// A run with faults in which every guarantee has seven events.
 fn thorough_run() -> RunResult {
-    let ids = MAIN_PROPERTIES.into_iter().chain("A1 A2 A3 A4 A5 S5 S6 S7 S8".split(' '));
+    let ids = Property::MAIN.into_iter().chain(Property::others(|_| true)).map(|property| property.id);
     RunResult {
         passed_checks: ids.map(|id| (id.to_owned(), 7)).collect(),
         faults: [("kill".into(), 3)].into(),
         longest_outage_s: Some(2.5),
         longest_healthy_outage_s: Some(0.5),
-        ..result(Status::Pass)
+        ..result(Validity::True)
     }
 }
 
@@ -328,7 +329,7 @@ fn a_hangup_does_not_interrupt_a_run_under_nohup() {
 fn a_guarantee_passes_only_with_events_under_faults_and_no_undecided_run() {
     let checkout = jepsen_stub::checkout();
     let thorough = answer(&RunResult { substitutes: ["packet loss".into()].into(), ..thorough_run() }, 0);
-    let failed = answer(&RunResult { failed_properties: vec!["fences".into()], ..result(Status::Fail) }, 1);
+    let failed = answer(&RunResult { failed_properties: vec!["fences".into()], ..result(Validity::False) }, 1);
     for (without_faults, with_faults, code, cells) in [
         (&thorough, &pass(), 2, "**not checked** | 0 | 0"),
         (&unknown("starved", 2), &thorough, 2, "**UNKNOWN** | 0 | 7"),

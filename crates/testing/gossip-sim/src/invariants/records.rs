@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use gossip_check::guarantees::Invariant;
 use gossip_check::service::{self, Kind, Mismatch, Moment, Service};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::{Amounts, PoolMember, PoolView, ShardView};
@@ -11,14 +12,14 @@ use gossip_core::coordination::{Query, RunId, State, TenantId, TenantQuery, View
 use super::{Checked, Rule, Violation, ensure};
 use crate::convert;
 
-fn rule(id: &str) -> Rule {
+fn rule(id: Invariant) -> Rule {
     match id {
-        "S1" => Rule::S1,
-        "S2" => Rule::S2,
-        "S3" => Rule::S3,
-        "S4" => Rule::S4,
-        "S5" => Rule::S5,
-        "S7" => Rule::S7,
+        Invariant::S1 => Rule::S1,
+        Invariant::S2 => Rule::S2,
+        Invariant::S3 => Rule::S3,
+        Invariant::S4 => Rule::S4,
+        Invariant::S5 => Rule::S5,
+        Invariant::S7 => Rule::S7,
         _ => Rule::State,
     }
 }

@@ -110,8 +110,8 @@ fn unanswered_attempts_do_not_hide_a_reused_fence() {
         grant.value = grant.value.clone().with("fence", fence - 1);
         tried += 1;
         let verdict = verdict(&ops);
-        missed
-            .extend(verdict.violations().all(|(id, _)| id != "S2").then_some((seed, verdict.linearizability.clone())));
+        let is_missed = verdict.violations().all(|(id, _)| id.id() != "S2");
+        missed.extend(is_missed.then_some((seed, verdict.linearizability().clone())));
     }
     assert!(tried > 4 && missed.is_empty(), "missed in {missed:?} of {tried} histories");
 }

@@ -18,7 +18,7 @@ fn correct_runs_pass_the_log_replay() {
             // The checker learns from the history whether clock rates exceeded the drift margin.
             let found = replay(&outcome.history, false).expect("the history is well-formed");
             let found = found.unwrap_or_else(|| panic!("{plan}: a response has no log index"));
-            failures.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {} {}", why.id, why.message)));
+            failures.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {why:?}")));
             failures.extend(found.unsure.iter().take(1).map(|what| format!("{plan}: undecided: {what}")));
         }
     }
@@ -36,8 +36,7 @@ fn correct_runs_without_log_indexes_pass_the_linearizability_search() {
             let mut history = run(&plan).history;
             history.iter_mut().for_each(|op| op.ext = Map::new());
             let verdict = judge(&history, &Options::default()).expect("the history is well-formed");
-            let found = verdict.linearizability.as_ref().expect("the search ran");
-            assert_eq!(found.checker, "wgl");
+            assert!(!verdict.is_replayed);
             failures.extend(verdict.violations().next().map(|(id, why)| format!("{plan}: {id} {}", why.message)));
             assert!(verdict.validity == Validity::True || !failures.is_empty(), "{plan}: {verdict:?}");
         }

@@ -1,12 +1,13 @@
 //! A short sweep at each fault level finds no violation, and has the expected coverage.
 
 use gossip_check::history::OpType;
+use gossip_check::judge::Validity;
 use gossip_sim::call_kinds::CallKinds;
 use gossip_sim::faults::Fault;
 use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::reach::RunCoverage;
 use gossip_sim::run::{Plan, run};
-use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, has_liveness_phase, mixed, sweep, verdict};
+use gossip_sim::sweep::{LevelResult, Limit, Requirements, has_liveness_phase, mixed, sweep, verdict};
 
 fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
     let plan = |seed| Plan { liveness: has_liveness_phase(seed), ..Plan::new(seed, level, mixed(seed)) };
@@ -66,9 +67,9 @@ fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
     let none = Requirements { coverage: false, judged: false };
     for level in [Level::NoFaults, Level::CommonFaults] {
         let plain = || sweep(level, 1, Limit::Seeds(1), |seed| Plan::new(seed, level, mixed(seed)));
-        assert_eq!(verdict(&[plain()], none).0, Verdict::Pass);
+        assert_eq!(verdict(&[plain()], none).0, Validity::True);
         let (found, messages) = verdict(&[plain()], Requirements { coverage: true, ..none });
-        assert!(found == Verdict::Violation && messages[0].contains("never reached"), "{messages:?}");
+        assert!(found == Validity::False && messages[0].contains("never reached"), "{messages:?}");
         for fault in excluded(level) {
             let mut result = plain();
             let mut reach = RunCoverage::default();
@@ -76,7 +77,7 @@ fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
             result.coverage.add(&reach);
             let (found, messages) = verdict(&[plain(), result], none);
             assert!(
-                found == Verdict::Violation && messages.concat().contains(fault.name()),
+                found == Validity::False && messages.concat().contains(fault.name()),
                 "level {level}: {messages:?}"
             );
         }
@@ -89,7 +90,7 @@ fn a_kind_of_call_may_fail_throughout_one_seed_but_not_throughout_a_sweep() {
     let plan = |seed| Plan::new(seed, Level::NoFaults, Length::Short);
     let mut results = [sweep(Level::NoFaults, 186_083_410, Limit::Seeds(1), plan)];
     let verdict_of = |results: &[LevelResult]| verdict(results, Requirements { coverage: false, judged: false });
-    assert_eq!(verdict_of(&results).0, Verdict::Pass);
+    assert_eq!(verdict_of(&results).0, Validity::True);
 
     let history = run(&plan(1)).history;
     let mut without_success = history.clone();
@@ -99,7 +100,7 @@ fn a_kind_of_call_may_fail_throughout_one_seed_but_not_throughout_a_sweep() {
         results[0].call_kinds.add(&without_success);
     }
     let (found, messages) = verdict_of(&results);
-    assert_eq!(found, Verdict::Unknown);
+    assert_eq!(found, Validity::Unknown);
     assert!(messages[0].contains("never succeeded") && messages[0].contains("register"), "{messages:?}");
 
     results[0].call_kinds.add(&history);

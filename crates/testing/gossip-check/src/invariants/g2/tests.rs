@@ -1,6 +1,6 @@
 use super::*;
+use crate::guarantees::Invariant;
 use crate::history;
-use crate::invariants::Invariant;
 use crate::judge::{Check, Options, Starvation, Validity, judge};
 
 const BOUND: Bounds = Bounds { healthy: 5_000_000_000, degraded: None };

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::invariants::Invariant::{self, S1, S2, S6, S7};
+use crate::guarantees::Invariant::{self, S1, S2, S6, S7};
 
 /// The invariant of a comparison, and the problem that it found.
 type Comparison = (Invariant, Option<String>);

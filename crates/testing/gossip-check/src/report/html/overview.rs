@@ -125,10 +125,11 @@ impl Picture {
 
     /// One lane for each violated invariant.
     fn violations(&mut self, verdict: &Verdict) {
-        let ids: BTreeSet<&str> = verdict.violations().map(|(id, _)| id).collect();
+        let ids: BTreeSet<&str> = verdict.violations().map(|(id, _)| id.id()).collect();
         for id in ids {
             let top = self.lane(&format!("{id} violated"), ROW + 2.0);
-            let own = verdict.violations().enumerate().filter(|(_, (of, found))| *of == id && !found.ops.is_empty());
+            let own =
+                verdict.violations().enumerate().filter(|(_, (of, found))| of.id() == id && !found.ops.is_empty());
             self.scale.marks(&mut self.svg, own.collect(), top + 1.0);
         }
     }

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{escape, nanos};
+use crate::guarantees::Invariant;
 use crate::history::Op;
 use crate::judge::Violation;
 
@@ -54,7 +55,7 @@ impl Scale {
     }
 
     /// Draws a linked triangle for each numbered violation. Triangles that would overlap are merged.
-    pub(super) fn marks(&self, svg: &mut String, mut violations: Vec<(usize, (&str, &Violation))>, y: f64) {
+    pub(super) fn marks(&self, svg: &mut String, mut violations: Vec<(usize, (Invariant, &Violation))>, y: f64) {
         violations.sort_by_key(|(_, (_, violation))| violation.time);
         let mut rest = &violations[..];
         while let Some(&(number, (id, violation))) = rest.first() {

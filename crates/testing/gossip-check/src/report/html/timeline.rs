@@ -8,6 +8,7 @@ use super::escape;
 use super::scale::{Scale, WIDTH};
 use crate::facts::Facts;
 use crate::facts::leases::Lease;
+use crate::guarantees::Invariant;
 use crate::history::{Name, seconds};
 use crate::judge::Violation;
 
@@ -28,7 +29,7 @@ pub(super) struct TimelineInput<'s, 'a> {
     /// The periods with a fault, in nanoseconds.
     pub(super) faults: &'s [(i64, i64)],
     /// The violations in page order, with their invariant ids.
-    pub(super) violations: &'s [(&'static str, &'s Violation)],
+    pub(super) violations: &'s [(Invariant, &'s Violation)],
 }
 
 struct Bar {
@@ -176,7 +177,7 @@ fn draw(svg: &mut String, bar: &Bar, scale: &Scale) {
 }
 
 /// The violations that involve a call on the shard, with their numbers.
-fn violations_on<'s>(input: &TimelineInput<'s, '_>, shard: &str) -> Vec<(usize, (&'s str, &'s Violation))> {
+fn violations_on<'s>(input: &TimelineInput<'s, '_>, shard: &str) -> Vec<(usize, (Invariant, &'s Violation))> {
     let places = input.facts.by_shard.get(shard).map(Vec::as_slice).unwrap_or_default();
     let indices: BTreeSet<u64> = input
         .facts

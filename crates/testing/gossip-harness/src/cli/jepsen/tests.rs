@@ -40,6 +40,22 @@ fn findings_of_other_checkers_fail_the_run_and_appear_under_the_matching_check()
 }
 
 #[test]
+fn only_the_id_of_a_violation_selects_its_row() {
+    for (id, property) in [(":S2", "fences"), (":s2", "fences"), ("S2", "fences"), (":G2", "gossip-speed")] {
+        let checker = format!(r#"{{:name "own" :valid? false :detail "S3: 4 checks" :violated [{id}]}}"#);
+        let (_, _, result) = judged_with(Some(HISTORY), &format!(":found [{{:id {id}}}] :checkers [{checker}]"));
+        assert_eq!(result.failed_properties, [property]);
+        assert_eq!(result.violated_by_checker["own"], [id.trim_start_matches(':')]);
+    }
+}
+
+#[test]
+fn a_crashed_checker_with_the_name_of_the_built_in_one_is_unexplained() {
+    let (_, _, result) = judged_with(Some(HISTORY), r#":checkers [{:name :wgl :valid? :unknown :detail "crashed"}]"#);
+    assert_eq!(result.unexplained, ["wgl unknown: crashed"]);
+}
+
+#[test]
 fn a_violation_with_an_id_of_its_own_has_a_trace() {
     let (report, _) = judged(r#":found [{:id "P1" :message "seen" :at [1]}]"#);
     assert!(report.contains(":ok     register r\n    ↑ VIOLATION W: P1: seen"), "{report}");
@@ -98,17 +114,17 @@ fn starvation_excuses_only_a_missed_deadline() {
             .2
             .verdict
     };
-    assert_eq!((verdict("S6"), verdict("S1")), (result::Status::Unknown, result::Status::Fail));
+    assert_eq!((verdict("S6"), verdict("S1")), (Validity::Unknown, Validity::False));
 }
 
 #[test]
 fn a_crashed_run_is_retryable_only_if_nothing_points_at_the_service() {
-    use result::Status::{Fail, Unknown};
+    use Validity::{False, Unknown};
     let ssh = r#":crash "n1 is not reached" :retryable? true"#;
     for (history, note, expected) in [
         (None, ssh.to_owned(), (Unknown, true)),
         (None, r#":crash "n1 did not serve""#.to_owned(), (Unknown, false)),
-        (None, format!(r#"{ssh} :violations ["n1 ended by itself"]"#), (Fail, false)),
+        (None, format!(r#"{ssh} :violations ["n1 ended by itself"]"#), (False, false)),
         (Some(HISTORY), ssh.to_owned(), (Unknown, true)),
         (Some(HISTORY), format!(r#"{ssh} :doubts ["a command hung on n1"]"#), (Unknown, false)),
     ] {

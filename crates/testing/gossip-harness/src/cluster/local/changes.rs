@@ -1,9 +1,10 @@
 //! Repeats the membership changes of a run after its faults. Each must get its first response again.
 
+use gossip_check::judge::{Checker, Validity};
 use gossip_client::{Client, Error, OpId, Reason};
 
 use super::Cluster;
-use crate::record::result::{CheckerResult, MEMBERSHIP, Status};
+use crate::record::result::MEMBERSHIP;
 
 /// The service remembers 64 changes. Those without a response are not in the harness's list.
 const REPEATED: usize = 16;
@@ -51,7 +52,7 @@ impl Change {
 
 impl Cluster {
     /// `None` if there was no change, or if an older build may not have remembered one.
-    pub async fn repeat_changes(&self) -> Option<CheckerResult> {
+    pub async fn repeat_changes(&self) -> Option<Checker> {
         if self.changes.is_empty() || self.plan.older.is_some() {
             return None;
         }
@@ -66,10 +67,10 @@ impl Cluster {
             Ok(None)
         };
         let (verdict, detail) = match repeated().await {
-            Ok(None) => (Status::Pass, format!("{} changes were repeated", changes.len())),
-            Ok(Some(wrong)) => (Status::Fail, wrong),
-            Err(error) => (Status::Unknown, format!("cannot repeat the changes: {error:#}")),
+            Ok(None) => (Validity::True, format!("{} changes were repeated", changes.len())),
+            Ok(Some(wrong)) => (Validity::False, wrong),
+            Err(error) => (Validity::Unknown, format!("cannot repeat the changes: {error:#}")),
         };
-        Some(CheckerResult { name: MEMBERSHIP.into(), verdict, detail })
+        Some(Checker::new(MEMBERSHIP, verdict, detail))
     }
 }

@@ -48,7 +48,7 @@ pub(super) async fn run(wire: Wire, mut rng: Stream) -> String {
         };
         let name = &observer.wire.nodes[node].name;
         match outcome {
-            Err(Failed::Wrong(problem)) => return format!("at {name}, {problem}"),
+            Err(Failed::Wrong(_, problem)) => return format!("at {name}, {problem}"),
             Err(Failed::Rejected(error)) => return format!("at {name}, a valid call was rejected: {error:?}"),
             Ok(()) | Err(Failed::NotServed | Failed::Unknown) => {}
         }
@@ -95,9 +95,9 @@ impl Observer {
         self.wire.use_operator();
         match self.wire.call::<()>(node, rpc, &vec![0xff_u8]).await {
             Err(Failed::Rejected(error)) if error.reason == "INVALID_ARGUMENT" => self.wire.count(None),
-            Ok(()) => return Err(Failed::Wrong(format!("{rpc} accepted a request that cannot be decoded"))),
+            Ok(()) => return Err(Failed::wrong(format!("{rpc} accepted a request that cannot be decoded"))),
             Err(Failed::Rejected(error)) => {
-                return Err(Failed::Wrong(format!("{rpc} must be invalid, but has {error:?}")));
+                return Err(Failed::wrong(format!("{rpc} must be invalid, but has {error:?}")));
             }
             Err(other) => return Err(other),
         }
@@ -106,7 +106,7 @@ impl Observer {
 
     fn check(&self, rpc: &'static str, is_correct: bool, response: &impl std::fmt::Debug) -> Outcome<()> {
         if !is_correct {
-            return Err(Failed::Wrong(format!("{rpc} has a wrong response: {response:?}")));
+            return Err(Failed::wrong(format!("{rpc} has a wrong response: {response:?}")));
         }
         // Only a transfer that changes the leader covers its RPC, and the nemesis requests those.
         self.wire.count((rpc != TRANSFER).then_some(rpc));
@@ -115,7 +115,7 @@ impl Observer {
 
     async fn rejected(&mut self, node: usize, rpc: &'static str, request: &impl Message, reason: &str) -> Outcome<()> {
         match self.wire.call::<()>(node, rpc, request).await {
-            Ok(()) => Err(Failed::Wrong(format!("{rpc} succeeded, but must fail with {reason}"))),
+            Ok(()) => Err(Failed::wrong(format!("{rpc} succeeded, but must fail with {reason}"))),
             Err(Failed::Rejected(error)) => self.check(rpc, error.reason == reason, &error),
             Err(other) => Err(other),
         }
@@ -167,7 +167,7 @@ impl Observer {
         }
         for (a, b) in digests.iter().zip(digests.iter().skip(1)).filter(|(a, b)| a.build == b.build) {
             if a.digest != b.digest {
-                return Err(Failed::Wrong(format!("the states of {} and {} differ at entry {index}", a.node, b.node)));
+                return Err(Failed::wrong(format!("the states of {} and {} differ at entry {index}", a.node, b.node)));
             }
             self.wire.count(Some(RPC));
         }

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use gossip_check::guarantees::Invariant::S8;
 use gossip_check::service::{Kind, Refusal, Run, Status};
 use gossip_proto::v1;
 use prost::Message;
@@ -166,7 +167,7 @@ impl Tenant {
         }
         let Ok(Ok(Some(next))) = timeout(WATCH_WAIT, rest.message()).await else { return Ok(()) };
         if has_ended {
-            return Err(Failed::Wrong(format!("the watch of {name} continues after the run has ended")));
+            return Err(Failed::wrong(format!("the watch of {name} continues after the run has ended")));
         }
         let next: v1::WatchRunResponse = decode(next)?;
         self.check_read(wire, Read { is_stale: true, ..read }, Ok((next.read, next)), expected)
@@ -179,7 +180,7 @@ impl Tenant {
         response: Outcome<(Option<v1::ReadInfo>, R)>,
         expected: impl FnOnce(&Tenant, &R) -> Expected<R>,
     ) -> Outcome<()> {
-        let wrong = |problem: String| Err(Failed::Wrong(format!("{rpc}: {problem}")));
+        let wrong = |problem: String| Err(Failed::wrong(format!("{rpc}: {problem}")));
         let (position, seen) = match response {
             Ok((read, response)) => (read.map(|read| (read.applied_index, read.lease_clock_ms)), Ok(response)),
             Err(Failed::Rejected(error)) => (place(&error), Err(refusal(&error))),
@@ -192,7 +193,8 @@ impl Tenant {
             None => return wrong(format!("the response has no log position: {}", tenant::brief(&format!("{seen:?}")))),
             Some((index, _)) if index < self.index && is_stale => return Ok(()),
             Some((index, _)) if index < self.index => {
-                return wrong(format!("S8: it read entry {index}, after entry {} was in a response", self.index));
+                let problem = format!("it read entry {index}, after entry {} was in a response", self.index);
+                return Err(Failed::Wrong(Some(S8), format!("{rpc}: {S8}: {problem}")));
             }
             Some(position) => {
                 self.advance(position);

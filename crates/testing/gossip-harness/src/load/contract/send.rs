@@ -52,7 +52,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
             let message = v1::$request { tenant, run, op_id, $($fields)* };
             let $response = if pipelined && message.encoded_len() <= PIPELINED_BYTES {
                 let Piped::$method(response) = wire.pipelined(rpc, Call::$method(message)).await? else {
-                    return Err(Failed::Wrong(format!("the pipeline answered {rpc} like another call")));
+                    return Err(Failed::wrong(format!("the pipeline answered {rpc} like another call")));
                 };
                 rpc = PIPELINE;
                 response
@@ -125,7 +125,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
                         let is_same = response.cursor == Some(wire_cursor(cursor));
                         is_same
                             .then_some(Answer::Done)
-                            .ok_or(Failed::Wrong("the response has another cursor".into()))?
+                            .ok_or(Failed::wrong("the response has another cursor".into()))?
                     })
                 }
                 Write::Release => of_worker!(Release, ReleaseRequest { lease }, |response| Answer::Done),
@@ -179,7 +179,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
         }
         Mutation::Tick { .. } => unreachable!("only a leader proposes ticks"),
     };
-    let write = write.ok_or_else(|| Failed::Wrong(format!("the response to {rpc} has no log position")))?;
+    let write = write.ok_or_else(|| Failed::wrong(format!("the response to {rpc} has no log position")))?;
     Ok(Answered { rpc, answer, write })
 }
 
@@ -198,7 +198,7 @@ fn child(child: v1::ChildShard) -> NewShard {
 
 fn run_answer(run: v1::Run) -> Outcome<Answer> {
     let status = Status::ALL.into_iter().find(|status| run_status(*status) == run.status);
-    let status = status.ok_or_else(|| Failed::Wrong(format!("a run has the status {}", run.status)))?;
+    let status = status.ok_or_else(|| Failed::wrong(format!("a run has the status {}", run.status)))?;
     let v1::ShardCounts { active, parked, done, split, cancelled, .. } = run.counts.unwrap_or_default();
     Ok(Answer::Run(RunView { status, roots: run.roots, counts: [active, parked, done, split, cancelled] }))
 }
@@ -206,7 +206,7 @@ fn run_answer(run: v1::Run) -> Outcome<Answer> {
 fn granted(grant: v1::GrantResponse, worker: &str) -> Outcome<Answer> {
     let lease = grant.lease.unwrap_or_default();
     if lease.worker != worker {
-        return Err(Failed::Wrong(format!("the lease was granted to {}", lease.worker)));
+        return Err(Failed::wrong(format!("the lease was granted to {}", lease.worker)));
     }
     Ok(Answer::Granted(service::Grant {
         shard: lease.shard.into(),

@@ -107,18 +107,13 @@ impl Tenant {
             Err(Failed::Rejected(error)) => {
                 self.check_rejection(&request, &error).map(|()| false).inspect(|_| wire.count(None))
             }
-            Err(Failed::Wrong(problem)) => Err(problem),
-            Err(other) => return Err(other),
+            Err(other) => Err(other),
         };
-        checked.map_err(|problem| {
-            let (name, fields) = (request.mutation.name(), brief(&format!("{:?}", request.mutation)));
-            Failed::Wrong(format!(
-                "{name} in {} at entry {}: {}; request: {fields}",
-                request.run,
-                self.index,
-                brief(&problem)
-            ))
-        })
+        let Err(Failed::Wrong(guarantee, problem)) = checked else { return checked };
+
+        let call = format!("{} in {} at entry {}", request.mutation.name(), request.run, self.index);
+        let fields = brief(&format!("{:?}", request.mutation));
+        Err(Failed::Wrong(guarantee, format!("{call}: {}; request: {fields}", brief(&problem))))
     }
 
     /// Sometimes delays a request until a few milliseconds before or after its shard's lease ends.
@@ -130,7 +125,7 @@ impl Tenant {
         }
     }
 
-    fn check_answer(&mut self, request: &Request, Answered { answer, write, .. }: &Answered) -> Result<bool, String> {
+    fn check_answer(&mut self, request: &Request, Answered { answer, write, .. }: &Answered) -> Outcome<bool> {
         let claimed = if let Answer::Granted(grant) = answer { Some(&grant.shard[..]) } else { None };
         let value = answer.to_value(Value::Nil);
         let response = Response::Answer(&value, write.effect_index);
@@ -148,12 +143,12 @@ impl Tenant {
         Ok(is_new)
     }
 
-    fn check_rejection(&mut self, request: &Request, error: &ErrorDetail) -> Result<(), String> {
+    fn check_rejection(&mut self, request: &Request, error: &ErrorDetail) -> Outcome<()> {
         let reason = refusal(error);
         match place(error) {
             Some(place) => self.check_entry(request, place, None, Response::Refusal(&reason)),
             None if malformed(request).contains(&&reason[..]) && error.metadata.contains_key("field") => Ok(()),
-            None => Err(format!("it was rejected before the log with {reason}: {}", error.message)),
+            None => Err(Failed::wrong(format!("it was rejected before the log with {reason}: {}", error.message))),
         }
     }
 
@@ -163,18 +158,20 @@ impl Tenant {
         (index, now): (u64, u64),
         claimed: Option<&str>,
         response: Response<'_>,
-    ) -> Result<(), String> {
+    ) -> Outcome<()> {
         if index <= self.index || now < self.now {
-            return Err(format!("the next response has entry {index} at {now} ms, after one at {} ms", self.now));
+            let problem = format!("the next response has entry {index} at {now} ms, after one at {} ms", self.now);
+            return Err(Failed::wrong(problem));
         }
         self.advance((index, now));
         if let Some(reason) = malformed(request).first() {
-            return Err(format!("it entered the log, but must be rejected with {reason}"));
+            return Err(Failed::wrong(format!("it entered the log, but must be rejected with {reason}")));
         }
         self.sent.push_front(request.clone());
         self.sent.truncate(KEPT);
         let logged = Logged { index, at: self.moment(), request, claimed, rotates_claims: Some(true) };
-        self.model.check(&logged, response).map_err(|wrong| format!("{}: {}", wrong.id, wrong.what))
+        let checked = self.model.check(&logged, response);
+        checked.map_err(|wrong| Failed::Wrong(Some(wrong.id), format!("{}: {}", wrong.id, wrong.what)))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use gossip_check::guarantees::Invariant;
 use gossip_proto::errors::{self, Again, ErrorDetail};
 use gossip_proto::v1;
 use gossip_tls::Dialer;
@@ -40,8 +41,14 @@ pub(super) enum Failed {
     /// The request may have taken effect, or still may.
     Unknown,
     Rejected(Box<ErrorDetail>),
-    /// The response violates the contract.
-    Wrong(String),
+    /// The response violates the contract, and with it this guarantee, if any.
+    Wrong(Option<Invariant>, String),
+}
+
+impl Failed {
+    pub(super) fn wrong(problem: String) -> Self {
+        Failed::Wrong(None, problem)
+    }
 }
 
 pub(super) type Outcome<T> = Result<T, Failed>;
@@ -121,7 +128,7 @@ impl Wire {
                     v1::pipeline_response::Answer::Error(error) => Err(error.into()),
                     answer => Ok(answer),
                 },
-                other => return Err(Failed::Wrong(format!("the pipeline answered call {id} with {other:?}"))),
+                other => return Err(Failed::wrong(format!("the pipeline answered call {id} with {other:?}"))),
             },
             Err(status) => Err(status),
         };
@@ -171,7 +178,7 @@ impl Wire {
         let role = self.callers[self.caller].0;
         let denial = role.denial(rpc);
         let not_denied = |what: &str| {
-            Failed::Wrong(format!("{rpc} {what} for the role {role:?}, but must fail with {}", denial.unwrap_or("?")))
+            Failed::wrong(format!("{rpc} {what} for the role {role:?}, but must fail with {}", denial.unwrap_or("?")))
         };
         let error = match response {
             Ok(_) if denial.is_some() => return Err(not_denied("succeeded")),
@@ -186,7 +193,7 @@ impl Wire {
         let matches =
             |row: &&errors::Reason| row.code == error.code && row.definite.is_none_or(|is| is == error.definite);
         let Some(row) = errors::reason(&error.reason).filter(matches) else {
-            return Err(Failed::Wrong(format!("{rpc} failed with an error that is not in the table: {error:?}")));
+            return Err(Failed::wrong(format!("{rpc} failed with an error that is not in the table: {error:?}")));
         };
         self.coverage.saw(row);
         if row.again != Again::No || row.name == "LEVEL_TOO_LOW" {
@@ -210,7 +217,7 @@ impl Wire {
 }
 
 pub(super) fn decode<R: Message + Default>(bytes: Bytes) -> Outcome<R> {
-    R::decode(bytes).map_err(|error| Failed::Wrong(format!("a response cannot be decoded: {error}")))
+    R::decode(bytes).map_err(|error| Failed::wrong(format!("a response cannot be decoded: {error}")))
 }
 
 async fn in_time<T>(rpc: &str, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {

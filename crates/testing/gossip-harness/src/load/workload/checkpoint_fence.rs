@@ -4,7 +4,7 @@
 //! Violations: a cursor that moves back or leaves its range (invariant S7), an accepted stale fence (S2), an op id with two
 //! effects or two payloads (S5), or a lost checkpoint (S8). The verdict is unknown unless a lease expires.
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

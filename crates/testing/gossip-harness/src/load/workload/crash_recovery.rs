@@ -4,7 +4,7 @@
 //! all of them. Violations: an acknowledged cursor, terminal state, fence or split that is lost (invariant S8) or reverted (S3,
 //! S7).
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

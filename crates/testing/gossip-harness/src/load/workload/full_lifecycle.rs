@@ -6,7 +6,7 @@
 //! throwaway run, tries to delete it, ends it and deletes it. Only these runs are deleted, because after an unanswered deletion
 //! the checker cannot determine whether the run exists.
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

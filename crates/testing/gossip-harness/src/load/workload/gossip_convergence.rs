@@ -6,7 +6,7 @@
 //! Violations: a metadata entry that a reachable node does not see within the time bound, or sees in an older version than before
 //! (invariant G2); final views that differ or lack a published entry (G1). A node without a final view has not converged.
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

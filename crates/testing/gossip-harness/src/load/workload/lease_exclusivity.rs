@@ -10,7 +10,7 @@
 //! Violations: overlapping grants, local lease periods or sections (invariant S1), or an accepted stale fence (S2). Under
 //! `pause-random-node`, the verdict is unknown unless a lease expires during a pause.
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

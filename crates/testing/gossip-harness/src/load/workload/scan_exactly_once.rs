@@ -11,7 +11,7 @@
 //! verdict is unknown unless some page was stored but its lease was lost before the commit: only such a page can be counted by
 //! mistake.
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -3,7 +3,7 @@
 //! Violations: unsplit shards that do not cover the roots exactly in some read (invariant S4), or a write to a shard that was
 //! split (S3).
 
-use gossip_check::invariants::Invariant;
+use gossip_check::guarantees::Invariant;
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -2,10 +2,11 @@
 
 use anyhow::Result;
 use futures::future::try_join_all;
+use gossip_check::judge::{Checker, Validity};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Node};
-use crate::record::result::{CheckerResult, QUIET, Status};
+use crate::record::result::QUIET;
 use crate::run::quiet::{self, Samples};
 
 /// A database holds the current snapshot and the next one, and may hold an incomplete one.
@@ -14,7 +15,7 @@ const STORED_SNAPSHOTS: u64 = 3;
 const OTHER_BYTES: u64 = 64 << 10;
 
 /// Samples the nodes until they meet the rules. Up to `clients` idle clients may still be connected.
-pub(super) async fn check(cluster: &Cluster, clients: usize) -> CheckerResult {
+pub(super) async fn check(cluster: &Cluster, clients: usize) -> Checker {
     let mut found = Ok(Vec::new());
     for _ in 0..quiet::TRIES {
         found = observe(&cluster.nodes, clients).await;
@@ -23,7 +24,7 @@ pub(super) async fn check(cluster: &Cluster, clients: usize) -> CheckerResult {
         }
     }
     let (verdict, detail) = quiet::verdict(found);
-    CheckerResult { name: QUIET.into(), verdict, detail }
+    Checker::new(QUIET, verdict, detail)
 }
 
 async fn observe(nodes: &[Node], clients: usize) -> Result<Vec<String>> {
@@ -40,8 +41,9 @@ async fn sample(node: &Node) -> Result<String> {
 }
 
 /// Adds the last rule to a quiet phase that has passed: the stopped nodes store only a few snapshots' worth of data.
-pub(super) fn check_databases(nodes: &[Node], logs: &[String], checkers: &mut [CheckerResult]) {
-    let Some(result) = checkers.iter_mut().find(|result| result.name == QUIET && result.verdict == Status::Pass) else {
+pub(super) fn check_databases(nodes: &[Node], logs: &[String], checkers: &mut [Checker]) {
+    let Some(result) = checkers.iter_mut().find(|result| result.name == QUIET && result.validity == Validity::True)
+    else {
         return;
     };
     let largest = logs.iter().flat_map(|log| log.lines()).filter_map(snapshot_bytes).max().unwrap_or(0);
@@ -50,7 +52,7 @@ pub(super) fn check_databases(nodes: &[Node], logs: &[String], checkers: &mut [C
         let bytes = node.database_bytes()?;
         Ok((bytes > bound).then(|| format!("{}: its database holds {bytes} bytes (bound {bound})", node.name)))
     };
-    (result.verdict, result.detail) =
+    (result.validity, result.detail) =
         quiet::verdict(nodes.iter().map(violation).filter_map(Result::transpose).collect());
 }
 

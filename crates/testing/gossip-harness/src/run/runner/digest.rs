@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use gossip_check::judge::{Checker, Validity};
 use gossip_client::{Agreement, Client, Options};
 
 use crate::cluster::Cluster;
-use crate::record::result::{CheckerResult, DIGEST, Status};
+use crate::record::result::DIGEST;
 
 /// How long the comparison is repeated while it has no verdict.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// `None` for a single node.
-pub(super) async fn compare(cluster: &Cluster) -> Option<CheckerResult> {
+pub(super) async fn compare(cluster: &Cluster) -> Option<Checker> {
     let endpoints: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
     if endpoints.len() < 2 {
         return None;
@@ -20,11 +21,11 @@ pub(super) async fn compare(cluster: &Cluster) -> Option<CheckerResult> {
     let compared = async { Client::lazy_tls(endpoints, options, cluster.tls.clone())?.compare_states().await };
     let (verdict, detail) = match compared.await {
         Ok(comparison) => match comparison.agreement() {
-            Agreement::Equal => (Status::Pass, comparison.to_string()),
-            Agreement::Different => (Status::Fail, comparison.to_string()),
-            Agreement::Unknown(_) => (Status::Unknown, comparison.to_string()),
+            Agreement::Equal => (Validity::True, comparison.to_string()),
+            Agreement::Different => (Validity::False, comparison.to_string()),
+            Agreement::Unknown(_) => (Validity::Unknown, comparison.to_string()),
         },
-        Err(error) => (Status::Unknown, format!("cannot compare: {error}")),
+        Err(error) => (Validity::Unknown, format!("cannot compare: {error}")),
     };
-    Some(CheckerResult { name: DIGEST.into(), verdict, detail })
+    Some(Checker::new(DIGEST, verdict, detail))
 }

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
+use gossip_check::guarantees::Invariant;
 use gossip_check::history::{self, Recording};
-use gossip_check::judge::Diagnostics;
+use gossip_check::judge::{Diagnostics, Validity};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use serde::{Deserialize, Serialize};
 
@@ -73,9 +74,22 @@ struct RunMetadata {
     missing_evidence: Vec<String>,
     #[serde(default)]
     measured: Vec<String>,
+    /// Absent up to release 0.5.0.
+    out_of_resources: Option<bool>,
     /// False until the run has ended and its history is complete.
     #[serde(default = "yes")]
     ended: bool,
+}
+
+impl RunMetadata {
+    /// Up to release 0.5.0, only messages recorded a lack of resources and the guarantee that a checker found violated.
+    fn convert_messages(&mut self) {
+        let is_lack = |line: &String| line.starts_with("the machine ran out of resources");
+        self.out_of_resources = Some(self.trouble_of_harness.iter().any(is_lack));
+        for checker in self.conditions.checkers.iter_mut().filter(|checker| checker.validity == Validity::False) {
+            checker.guarantee = checker.detail.split(": ").find_map(Invariant::from_id);
+        }
+    }
 }
 
 /// The default for `ended`: earlier builds wrote `run.json` only at the end of a run.
@@ -110,6 +124,7 @@ fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Ti
         trouble_of_harness: [&diagnostics.harness[..], &diagnostics.missing_evidence].concat(),
         missing_evidence: diagnostics.missing_evidence.clone(),
         measured: diagnostics.notes.clone(),
+        out_of_resources: Some(diagnostics.out_of_resources),
         ended,
     };
     Ok(serde_json::to_string_pretty(&note)? + "\n")
@@ -132,7 +147,11 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         let what = "not the folder of a `gossip-verify test` run, or the run ended before its load; use `gossip-verify check` for a history file";
         format!("reading {}: {what}", path.display())
     })?;
-    let note: RunMetadata = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
+    let mut note: RunMetadata = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
+    if note.out_of_resources.is_none() {
+        note.convert_messages();
+    }
+
     let spec = Spec {
         workload: names::workload(&note.workload).map_err(anyhow::Error::msg)?,
         nemesis: names::nemeses(&note.nemesis).map_err(anyhow::Error::msg)?,
@@ -159,7 +178,14 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
     let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
     let (missing_evidence, harness) =
         note.trouble_of_harness.into_iter().partition(|line| note.missing_evidence.contains(line));
-    let diagnostics = Diagnostics { system: note.trouble_of_nodes, harness, missing_evidence, notes: note.measured };
+    let diagnostics = Diagnostics {
+        system: note.trouble_of_nodes,
+        harness,
+        missing_evidence,
+        notes: note.measured,
+        scan_skipped: None,
+        out_of_resources: note.out_of_resources == Some(true),
+    };
     let times = Times { seconds: note.load_seconds, wall };
     Ok(StoredRun { run, diagnostics, times, conditions: note.conditions, ended: note.ended })
 }
@@ -247,9 +273,8 @@ impl Store {
         let Conditions { events, coverage, .. } = self.conditions.clone();
         let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict, ops) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
-        let validity = verdict.validity;
         let folder = self.folder.path().to_owned();
-        Ok(Outcome { validity, verdict, result, folder, unwritten: self.unwritten, report })
+        Ok(Outcome { result, folder, unwritten: self.unwritten, report })
     }
 
     /// A missing log is replaced by its error message.
@@ -280,7 +305,7 @@ fn info(run: &Run, folder: &Folder, seconds: f64) -> RunInfo {
 
 #[cfg(test)]
 mod tests {
-    use gossip_check::judge::Validity;
+    use gossip_check::judge::Checker;
 
     use super::*;
     use crate::faults::schedule::Nemesis;
@@ -310,6 +335,24 @@ mod tests {
     }
 
     #[test]
+    fn messages_become_findings_only_in_a_run_of_an_earlier_release() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = Folder::open(root.path()).unwrap();
+        let checkers = vec![Checker::new("contract", Validity::False, "renew of S3: S2: it succeeded".into())];
+        let conditions = Conditions { checkers, ..Conditions::default() };
+        let harness = vec!["the machine ran out of resources: disk".into()];
+        let diagnostics = Diagnostics { harness, ..Diagnostics::default() };
+        let current = note(&run(root.path()), &conditions, &diagnostics, Times::new(1.0, UNIX_EPOCH), true).unwrap();
+        let earlier = current.replace(r#""out_of_resources": false,"#, "");
+
+        for (text, expected) in [(current, (None, false)), (earlier, (Some(Invariant::S2), true))] {
+            folder.write("run.json", &text).unwrap();
+            let stored = read_stored_run(&folder).unwrap();
+            assert_eq!((stored.conditions.checkers[0].guarantee, stored.diagnostics.out_of_resources), expected);
+        }
+    }
+
+    #[test]
     fn an_unwritable_store_does_not_hide_the_verdict() {
         let root = tempfile::tempdir().unwrap();
         let run = run(root.path());
@@ -325,7 +368,7 @@ mod tests {
         store.end(&run, &diagnostics, times);
         let recording = Recording { ops: recorder.history(), ..Recording::default() };
         let outcome = store.judge(&run, &recording, diagnostics, times).unwrap();
-        assert_eq!(outcome.validity, Validity::False);
+        assert_eq!(outcome.result.verdict, Validity::False);
         assert!(outcome.report.contains("n1 ended by itself"), "{}", outcome.report);
         for name in ["run.json", "report.txt", "results.edn", "report.html"] {
             assert!(outcome.unwritten.iter().any(|line| line.contains(name)), "{name}: {:?}", outcome.unwritten);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use gossip_check::judge::Diagnostics;
+use gossip_check::judge::{Checker, Diagnostics};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -23,7 +23,6 @@ use crate::load::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, re
 use crate::record::coverage::Coverage;
 use crate::record::events::{Event, Events};
 use crate::record::recorder::Recorder;
-use crate::record::result::CheckerResult;
 use crate::run::nemesis::Nemesis;
 use crate::run::progress::Progress;
 use crate::run::quiet;
@@ -54,7 +53,7 @@ pub(super) struct Stage<'a> {
     pub(super) executed: Schedule,
     pub(super) events: Events,
     pub(super) coverage: Coverage,
-    pub(super) checkers: Vec<CheckerResult>,
+    pub(super) checkers: Vec<Checker>,
     /// The folder of the results.
     folder: PathBuf,
 }
