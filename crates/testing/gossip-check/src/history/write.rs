@@ -5,7 +5,7 @@ use std::io;
 
 use gossip_edn::write_value;
 
-use super::{Op, Value};
+use super::Op;
 
 /// Writes ops sequentially, and numbers them from 0.
 #[derive(Debug)]
