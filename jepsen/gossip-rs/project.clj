@@ -40,7 +40,8 @@
   :jvm-opts [~(str "-Xmx" (or (not-empty (System/getenv "JEPSEN_HEAP")) "4g"))
              "-Djava.awt.headless=true"
              "-XX:-OmitStackTraceInFastThrow"
-             ;; Without these, newer JDKs print warnings about Netty.
+             ;; Without these, newer JDKs print warnings about Netty and protobuf.
+             "-Dsun.misc.unsafe.memory.access=allow"
              "--enable-native-access=ALL-UNNAMED"
              "-Dio.grpc.netty.shaded.io.netty.noUnsafe=true"
              ;; The nodes often share this machine. Further optimization and a

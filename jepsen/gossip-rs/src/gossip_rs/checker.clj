@@ -61,14 +61,14 @@
              :guarantees (part/checker guarantees/check)))
 
 (defn- report-input
-  [ks {:keys [schedule scan? inherited-doubts]} results history]
+  [ks {:keys [schedule scan? inherited-doubts zero-ms]} results history]
   (let [skipped (findings/scan-skipped history)]
     (-> (findings/findings ks results history)
         (update :doubts into inherited-doubts)
         (update :doubts into (findings/custom-doubts schedule history))
         (assoc :steps (findings/steps schedule history)
                :missing-evidence (:missing-logs (:nodes results))
-               :zero-ms (some :zero-ms history)
+               :zero-ms (or zero-ms (some :zero-ms history))
                :scan? (and scan? (not skipped))
                :scan-skipped skipped))))
 

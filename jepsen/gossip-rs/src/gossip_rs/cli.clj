@@ -9,8 +9,8 @@
    [gossip-rs.core :as core]
    [gossip-rs.db :as db]
    [gossip-rs.error :as error]
+   [gossip-rs.interrupt :as interrupt]
    [gossip-rs.options :as options]
-   [gossip-rs.os :as os]
    [gossip-rs.plan :as plan]
    [gossip-rs.remote :as remote]
    [gossip-rs.report :as report]
@@ -29,9 +29,9 @@
 
 (defn- print-report
   "Returns the verdict. A run that crashed has none, unless it shows a violation."
-  [{:keys [crash], :as test} {:keys [valid? report]}]
+  [{:keys [crash interrupted?], :as test} {:keys [valid? report]}]
   (println)
-  (if (and crash (not (false? valid?)))
+  (if (and crash (not interrupted?) (not (false? valid?)))
     (do (println (str "The run crashed: " crash " (see " (store/path test) ")"))
         :crashed)
     (do (println report)
@@ -77,7 +77,7 @@
   [test]
   (with-redefs [jepsen/log-test-start! #(info "Results are in" (str (store/path %)))
                 jepsen/log-results     identity]
-    (util/with-shutdown-hook (os/abort! test)
+    (util/with-shutdown-hook (interrupt/abort! test)
       (jepsen/run! test))))
 
 (defn- run-plan!
@@ -131,10 +131,7 @@
     (with-redefs [store/path (fn [_ & names]
                                (apply io/file folder (map str (remove nil? (flatten names)))))
                   store/update-symlinks! (constantly nil)]
-      (verdict/exit-code
-        (check-stored! (cond-> test
-                         (not (.isFile (store/path test "history.edn")))
-                         (assoc :crash "it did not finish")))))))
+      (verdict/exit-code (check-stored! (merge test (stored/ending test)))))))
 
 (defn- shrink-options
   "Without a seed, the run is a stored one, and the command line changes its options."

@@ -66,13 +66,14 @@
 
 (defn await-serving!
   "If the test is :degraded?, another fault may keep the nodes from serving, so they
-  only have to respond. Invariant A2 checks that they serve after that fault."
+  only have to respond. Invariant A2 checks that they serve after that fault.
+  The error names the nodes that do not respond, if any: the others may wait for them."
   [test nodes seconds]
   (with-open [conn (connection/open test)]
     (let [late (if (:degraded? test) not-responding not-serving)]
       (retry seconds
              #(when-let [missing (seq (late conn nodes))]
-                (throw (ex-info (str (str/join ", " missing)
+                (throw (ex-info (str (str/join ", " (or (seq (not-responding conn missing)) missing))
                                      " did not serve within " seconds " s")
                                 {})))))))
 

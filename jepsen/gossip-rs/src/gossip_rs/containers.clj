@@ -1,13 +1,12 @@
 (ns gossip-rs.containers
-  "Finds the nodes' addresses. The containers of docker-compose.yml have static
-  ones, which the host can reach although it cannot resolve their names."
+  "The containers of docker-compose.yml. They have static addresses,
+  which the host can reach although it cannot resolve their names."
   (:require
    [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.programs :as programs])
   (:import
-   (java.io IOException)
-   (java.net InetAddress InetSocketAddress NetworkInterface Socket UnknownHostException)))
+   (java.net InetAddress NetworkInterface)))
 
 (def key-file
   "The SSH key that the control container creates when it first starts."
@@ -50,36 +49,3 @@
    (when-let [[_ number] (re-matches #"n([1-5])" node)]
      (when (some #(str/starts-with? % (str network ".")) local-addresses)
        (str network ".1" number)))))
-
-(defn address
-  "A node's address, or nil. A container takes precedence over DNS."
-  [node]
-  (or (container node)
-      (try
-        (.getHostAddress (InetAddress/getByName node))
-        (catch UnknownHostException _
-          nil))))
-
-(defn- serves-ssh?
-  [node]
-  (when-let [host (address node)]
-    (try
-      (with-open [socket (Socket.)]
-        (.connect socket (InetSocketAddress. ^String host 22) 500)
-        true)
-      (catch IOException _
-        false))))
-
-(defn await-ssh
-  "Waits until all nodes accept SSH connections. Returns those that still do not
-  after `seconds`."
-  [nodes seconds]
-  (let [deadline (+ (System/currentTimeMillis) (* 1000 seconds))
-        missing  (remove serves-ssh? nodes)]
-    (when (seq missing)
-      (println "waiting up to" seconds "s for SSH on" (str/join ", " missing)))
-    (loop [missing missing]
-      (if (and (seq missing) (< (System/currentTimeMillis) deadline))
-        (do (Thread/sleep 300)
-            (recur (remove serves-ssh? missing)))
-        missing))))

@@ -21,6 +21,12 @@
   (delay (for [[f value] (sort-by key ((:events workload)))]
            {:type :info, :f f, :value value, :event? true})))
 
+(defn- share-history-writer!
+  "An empty generator. `gossip-rs.interrupt` needs the writer, which only generators get."
+  [test _]
+  (swap! (:recording test) assoc :history-writer (:history-writer (:store test)))
+  nil)
+
 (defn generator
   "The phases of a run."
   [opts workload]
@@ -68,14 +74,16 @@
         faults   (nemesis/package opts)
         client   (client/client opts (:handlers workload))]
     (merge tests/noop-test
-           (dissoc opts :password)
+           (dissoc opts :hosts :password)
            {:concurrency (:threads workload)
             :scan?       (contains? (:handlers workload) :plant)
             :logging     (logging opts)
-            :remote      (remote/ssh (:addresses opts) (:password opts))
+            :remote      (remote/->SSH (:hosts opts) (:password opts))
+            :recording   (atom {})
+            :nonserializable-keys [:recording]
             :os          (os/os)
             :db          (db/db (concat (:hooks faults) (:hooks workload)))
             :client      ((:wrap-client faults) client)
             :nemesis     (:nemesis faults)
-            :generator   (generator opts workload)
+            :generator   [share-history-writer! (generator opts workload)]
             :checker     (checker/checker (:checkers workload) (:perf faults))})))

@@ -21,7 +21,6 @@
    [gossip-rs.cpu :as cpu]
    [gossip-rs.disk :as disk]
    [gossip-rs.node :as node]
-   [gossip-rs.remote :as remote]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
    [jepsen.control.util :as cu]
@@ -73,7 +72,8 @@
              "--listen" (str "0.0.0.0:" connection/port)
              "--advertise" (connection/endpoint test node)
              "--data" data
-             "--log-format" "json"]
+             "--log-format" "json"
+             "--log" (str "info" (some->> (:node-log test) (str ",")))]
             (when-not (:node-settings test)
               ["--snapshot-entries" (:snapshot-entries (:tuning test) 500)])
             (if joined?
@@ -208,11 +208,24 @@
   (doseq [node (:nodes test)]
     (io/delete-file (store/path test node data-archive) true)))
 
+(defn download-logs!
+  "Skips a node that is not set up yet, because its logs are those of an earlier run."
+  [test node]
+  (when (:data (state test node))
+    (doseq [[file name] (db/log-files (:db test) test node)
+            :when       (node/succeeds? :test :-e file)]
+      (c/download file (store/path! test node name)))))
+
+(defn- start-cluster!
+  [test]
+  (c/on-nodes test (partial db/start! (:db test)))
+  (cluster/await-serving! test (:nodes test) 30))
+
 ;; `hooks` come from the workload and the nemesis. Each may have :setup-node and
 ;; :teardown-node. The first may return :env and :test-flags for the server.
 (defrecord DB [hooks states]
   db/DB
-  (setup! [this test node]
+  (setup! [_ test node]
     ;; The file's existence shows that deaths were monitored.
     (append-deaths! test "")
     (install! test node)
@@ -223,9 +236,7 @@
                   :old? (some? (:old-bin test))
                   :env (into (:env settings {}) (map :env) options)
                   :test-flags (mapcat :test-flags options)))
-    (wipe! test node)
-    (db/start! this test node)
-    (cluster/await-serving! test [node] 30))
+    (wipe! test node))
 
   ;; Also runs before the setup, to clean up after a run that was killed.
   (teardown! [this test node]
@@ -233,8 +244,15 @@
     (cpu/stop-recording!)
     (db/kill! this test node)
     (run! #(% test node) (keep :teardown-node hooks))
-    (node/sh "rm -rf " node/dir " " remote/upload-dir " "
-             (when-not (containers/container node) node/cache-dir)))
+    (node/sh "rm -rf " node/dir " " (when-not (containers/container node) node/cache-dir)))
+
+  db/Primary
+  (primaries [_ test]
+    (remove nil? [(cluster/leader test)]))
+
+  ;; Jepsen calls this once, when every node has its files.
+  (setup-primary! [_ test _]
+    (start-cluster! test))
 
   db/Kill
   (start! [_ test node]
@@ -282,5 +300,4 @@
                         (c/exec (binary test node) :restore (node/path "backup")
                                 :--data data :--id node :--peers (founders test)))
                   (set-state! test node :data data, :disk-env {}, :joined? false)))
-    (c/on-nodes test (partial db/start! (:db test)))
-    (cluster/await-serving! test (:nodes test) 30)))
+    (start-cluster! test)))

@@ -8,7 +8,7 @@
    [gossip-rs.programs :as programs])
   (:import
    (java.io Closeable)
-   (java.util List Map)
+   (java.util Map)
    (java.util.concurrent BlockingQueue LinkedBlockingQueue TimeUnit)))
 
 (defn program
@@ -29,7 +29,7 @@
                        "--json"
                        "--endpoints" (connection/endpoints test nodes)
                        arguments)
-        builder (ProcessBuilder. ^List (mapv str command))]
+        builder (programs/detached command)]
     (doto (.environment builder)
       (.clear)
       (.putAll ^Map (or (certs/client-environment test) {})))

@@ -79,17 +79,18 @@
   (step/attempt op #(when (empty? (:value op))
                       (step/no-effect! "it did not occur"))))
 
-(defrecord ScheduleNemesis [nemesis before-step stop-monitor!]
+(defrecord ScheduleNemesis [nemesis before-step]
   nemesis/Reflection
   (fs [_]
     (nemesis/fs nemesis))
 
   nemesis/Nemesis
   ;; The nemesis lives exactly as long as the deadlines that starvation affects.
-  (setup! [_ test]
-    (->ScheduleNemesis (nemesis/setup! nemesis test)
-                       before-step
-                       (verify/start-monitor! (store/path! test))))
+  (setup! [this test]
+    (swap! (:recording test) assoc
+           :stop-monitor! (verify/start-monitor! (store/path! test))
+           :zero-ms (heal/zero-ms))
+    (update this :nemesis nemesis/setup! test))
 
   (invoke! [_ test op]
     (run! #(% test op) before-step)
@@ -101,7 +102,7 @@
 
   (teardown! [_ test]
     (nemesis/teardown! nemesis test)
-    (when stop-monitor!
+    (when-let [stop-monitor! (:stop-monitor! @(:recording test))]
       (stop-monitor!))))
 
 (defn package
@@ -109,7 +110,7 @@
   [opts]
   (let [packages (mapv #(% opts) families)
         composed (combined/compose-packages (conj packages (heal/package packages)))]
-    {:nemesis     (->ScheduleNemesis (:nemesis composed) (keep :before-step packages) nil)
+    {:nemesis     (->ScheduleNemesis (:nemesis composed) (keep :before-step packages))
      :perf        (:perf composed)
      :hooks       (map #(select-keys % [:setup-node :teardown-node]) packages)
      :wrap-client (apply comp (keep :wrap-client packages))}))

@@ -7,7 +7,8 @@
    [gossip-rs.client.connection :as connection]
    [gossip-rs.programs :as programs]
    [gossip-rs.remote :as remote]
-   [jepsen.control :as c])
+   [jepsen.control :as c]
+   [jepsen.core :as jepsen])
   (:import
    (java.io OutputStream)
    (java.nio.file Files LinkOption)
@@ -32,6 +33,11 @@
   "Whether a command exits with 0."
   [& command]
   (= "yes" (sh (c/escape command) " >/dev/null 2>&1 && echo yes || true")))
+
+(defn await-others!
+  "A barrier without a timeout. A late node's own call times out, and ends the wait."
+  [test]
+  (jepsen/synchronize test Long/MAX_VALUE))
 
 (def ^:private boot-id-file
   "/proc/sys/kernel/random/boot_id")

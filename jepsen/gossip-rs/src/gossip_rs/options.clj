@@ -108,14 +108,16 @@
    [nil "--node-flags FLAGS" "The same with flags, as in '--election-timeout-ms 1000'"
     :multi true
     :update-fn #(str/trim (str %1 " " %2))]
+   [nil "--node-log FILTER" "Make the servers log more: debug, trace, or MODULE=debug"
+    :validate [#(re-matches #"(([\w:]+=)?(debug|trace),)+" (str % ","))
+               "must be debug, trace, or a list of MODULE=debug and MODULE=trace"]]
    [nil "--shared FOLDER" "A folder that all nodes share, for scans, locks and pools"
     :default "/shared"]
    [nil "--tls" "Use TLS, with certificates created for this run"]
    [nil "--leave-db-running" "Leave the nodes running at the end"
     :default false]
-   [nil "--username USER" "The SSH user"
-    :default "root"]
-   [nil "--password PASS" "The password for sudo"
+   [nil "--username USER" "The SSH user [the one in ~/.ssh/config, or root]"]
+   [nil "--password PASS" "The password for SSH and sudo"
     :default "root"]
    [nil "--ssh-private-key FILE"
     "The SSH key [the containers' key, or SSH's default]"

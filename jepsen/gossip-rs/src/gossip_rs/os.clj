@@ -1,23 +1,19 @@
 (ns gossip-rs.os
   "Reserves the nodes for one run at a time. It checks that they are usable, and
-  cleans up after Ctrl-C. It installs nothing on them."
+  installs nothing on them."
   (:require
    [clojure.string :as str]
-   [clojure.tools.logging :refer [warn]]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.error :as error]
+   [gossip-rs.hosts :as hosts]
    [gossip-rs.node :as node]
    [gossip-rs.part.quiet :as quiet]
-   [gossip-rs.remote :as remote]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
-   [jepsen.core :as jepsen]
    [jepsen.db :as db]
-   [jepsen.os :as os]
-   [jepsen.store :as store])
+   [jepsen.os :as os])
   (:import
-   (java.io IOException)
-   (java.net ConnectException InetSocketAddress Socket)))
+   (java.net ConnectException)))
 
 (def ^:private lock-script
   "Locks the parent of `node/dir`, which exists before a run and is never removed.
@@ -64,15 +60,9 @@
 
 (defn- blocked?
   "Nothing listens yet, so an open port refuses the connection."
-  [^String address]
-  (with-open [socket (Socket.)]
-    (try
-      (.connect socket
-                (InetSocketAddress. address (int connection/port))
-                (* 1000 connect-timeout-s))
-      false
-      (catch IOException e
-        (not (instance? ConnectException e))))))
+  [address]
+  (when-let [error (hosts/connect-error address connection/port (* 1000 connect-timeout-s))]
+    (not (instance? ConnectException error))))
 
 (defn- require-ports!
   [test node]
@@ -91,51 +81,23 @@
                       " | grep -qE 'refused|open' || echo $peer; } & done; wait")
              " cannot be reached on port " connection/port)))
 
-;; `reserved` is an atom with the nodes that this run may change.
+;; `reserved` is an atom with the session of each node that this run may change.
 (defrecord OS [reserved]
   os/OS
   (setup! [_ test node]
     (require-root-and-tools! node)
     (lock! node)
     (require-no-other-installation! node)
-    (jepsen/synchronize test)
-    (swap! reserved conj node)
+    (node/await-others! test)
+    (swap! reserved assoc node c/*session*)
     ;; The servers and partitions of a killed run would fail the check of the ports.
     (db/teardown! (:db test) test node)
-    (jepsen/synchronize test)
+    (node/await-others! test)
     (require-ports! test node))
 
   (teardown! [_ _ node]
-    (swap! reserved disj node)))
+    (swap! reserved dissoc node)))
 
 (defn os
   []
-  (->OS (atom #{})))
-
-(defn- clean-up-node!
-  [test node]
-  (try
-    (c/on node
-          (try
-            (doseq [[file name] (db/log-files (:db test) test node)
-                    :when       (node/succeeds? :test :-e file)]
-              (c/download file (.getCanonicalPath (store/path! test node name))))
-            (finally
-              (db/teardown! (:db test) test node))))
-    (catch Exception e
-      (warn "cleaning up" node "failed:" (remote/error-message e)))))
-
-(defn abort!
-  "A shutdown hook: saves the logs, tears the nodes down, and halts the JVM. The
-  run's threads are still running, so it first blocks their commands."
-  [test]
-  (when (and (seq @(:reserved (:os test))) (not (:leave-db-running? test)))
-    (warn "Interrupted; cleaning up the nodes")
-    (try
-      (remote/take-over!
-        #(c/with-remote (:remote test)
-           (c/with-ssh (:ssh test)
-             (dorun (pmap (partial clean-up-node! test) @(:reserved (:os test)))))))
-      (finally
-        ;; Jepsen's own hook is blocked too. The code is that of SIGINT.
-        (.halt (Runtime/getRuntime) 130)))))
+  (->OS (atom {})))

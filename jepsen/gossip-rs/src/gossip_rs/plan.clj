@@ -2,11 +2,11 @@
   "Turns the options of `test` or `test-all` into plans, one for each run. It
   checks everything that can be checked without Jepsen."
   (:require
-   [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.containers :as containers]
    [gossip-rs.custom :as custom]
    [gossip-rs.error :refer [usage-error!]]
+   [gossip-rs.hosts :as hosts]
    [gossip-rs.programs :as programs]
    [gossip-rs.random :as random]
    [gossip-rs.reproduction :as reproduction]
@@ -18,7 +18,7 @@
 (defn- default-nodes
   "The largest cluster among those of n1 to n5 that have an address."
   []
-  (let [existing (filter containers/address ["n1" "n2" "n3" "n4" "n5"])]
+  (let [existing (filter hosts/address ["n1" "n2" "n3" "n4" "n5"])]
     (take (first (filter #(<= % (count existing)) [5 3 1 0])) existing)))
 
 (defn- read-nodes
@@ -38,35 +38,30 @@
                     " or name others with --nodes"))
     (when-not (apply distinct? nodes)
       (usage-error! "--nodes: a node is named more than once"))
-    (when-let [unknown (seq (remove containers/address nodes))]
+    (when-let [unknown (seq (remove hosts/address nodes))]
       (usage-error! "--nodes: no such host: " (str/join ", " unknown)
                     ". docker/up starts n1 to n5"))
     (-> (dissoc options :node :nodes-file)
         (assoc :nodes nodes
-               :addresses (zipmap nodes (map containers/address nodes))))))
+               :addresses (zipmap nodes (map hosts/address nodes))))))
 
 (defn- await-nodes!
   "A run never continues with fewer nodes than were asked for. Only containers
   may still be starting."
   [nodes]
   (let [seconds (if (some containers/container nodes) 60 3)]
-    (when-let [missing (seq (containers/await-ssh nodes seconds))]
+    (when-let [missing (seq (hosts/await-ssh nodes seconds))]
       (usage-error! "no SSH on " (str/join ", " missing) " within " seconds
                     " s. docker/up starts the containers, and --nodes selects fewer"))))
 
 (defn- with-jepsen-options
-  [{:keys [nodes concurrency ssh-private-key], :as options}]
-  (let [[_ number per-node] (re-matches #"(\d+)(n)?" concurrency)
-        container-key       (when (and (some containers/container nodes)
-                                       (.canRead (io/file containers/key-file)))
-                              containers/key-file)]
+  [{:keys [nodes concurrency], :as options}]
+  (let [[_ number per-node] (re-matches #"(\d+)(n)?" concurrency)]
     (assoc options
            :concurrency (cond-> (parse-long number) per-node (* (count nodes)))
            ;; A function, so that printing the options does not reveal it.
            :password (constantly (:password options))
-           :ssh (-> options
-                    (select-keys [:username :strict-host-key-checking])
-                    (assoc :private-key-path (or ssh-private-key container-key)))
+           :hosts (zipmap nodes (map (partial hosts/login options) nodes))
            :leave-db-running? (:leave-db-running options)
            :logging-json? (:logging-json options))))
 

@@ -59,3 +59,9 @@
     (str (if (executable? sibling)
            sibling
            (io/file dir name)))))
+
+(defn detached
+  "Prepares a program that Ctrl-C does not reach. Its death would look like a failure."
+  ^ProcessBuilder [command]
+  (let [setsid (filterv executable? ["/usr/bin/setsid"])]
+    (ProcessBuilder. ^java.util.List (into setsid (map str) command))))

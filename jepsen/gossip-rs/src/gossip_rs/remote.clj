@@ -1,164 +1,171 @@
 (ns gossip-rs.remote
-  "SSH with a timeout on every call. Without one, a machine that has stopped
-  responding would block the run forever.
-
-  A command that times out may have run, so it is not retried. Its connection is
-  replaced. Opening a connection is always safe to retry."
+  "Jepsen's Remote on the system's `ssh`, with one multiplexed connection for each
+  node. Every call has a timeout. One that times out may have run, so it is not retried."
   (:require
+   [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.error :as error]
+   [gossip-rs.programs :as programs]
    [jepsen.control.core :as core]
-   [jepsen.control.retry :as retry]
-   [jepsen.control.scp :as scp]
-   [jepsen.control.sshj :as sshj]
    [jepsen.util :as util])
   (:import
-   (java.util.concurrent.locks ReentrantReadWriteLock)
-   (net.schmizz.sshj.userauth UserAuthException)))
+   (java.io File StringWriter)
+   (java.nio.file Files)
+   (java.nio.file.attribute FileAttribute)
+   (java.util.concurrent Semaphore TimeUnit)))
 
-(def ^:private default-timeouts
+(def timeouts
   "In milliseconds. Each further attempt to connect gets that much more time."
   {:connect 10000, :command 45000, :transfer 300000})
 
-(def ^:private connect-attempts 3)
+(def ^:private attempts 3)
+
+(def ^:private max-calls
+  "sshd allows ten sessions on a connection, including those that are closing."
+  6)
 
 (defn- abbreviate
   [text]
-  (let [line (str/replace (str text) #"\s+" " ")]
+  (let [line (str/replace (str/trim (str text)) #"\s+" " ")]
     (subs line 0 (min 200 (count line)))))
 
-(def ^:private ^ReentrantReadWriteLock calls-lock
-  (ReentrantReadWriteLock. true))
+(def ^:private blocked (promise))
 
 (def ^:dynamic ^:private *took-over?* false)
 
 (defn take-over!
-  "Waits for the calls in progress, blocks all others forever, and calls `f`."
+  "Calls `f`, and blocks all further calls from elsewhere forever."
   [f]
-  (.lock (.writeLock calls-lock))
+  (deliver blocked true)
   (binding [*took-over?* true]
     (f)))
 
-(defn- unless-blocked
-  [f]
-  (if *took-over?*
-    (f)
-    (let [lock (doto (.readLock calls-lock) .lock)]
-      (try
-        (f)
-        (finally
-          (.unlock lock))))))
+(defn- open
+  "Logs in. Returns the :process that holds the connection, and its :socket."
+  [{:keys [node hosts password], :as session} attempt]
+  (let [folder  (str (Files/createTempDirectory "gossip-ssh" (make-array FileAttribute 0)))
+        socket  (io/file folder "socket")
+        script  (io/file (io/resource "gossip-ssh"))
+        builder (programs/detached (list* script folder (:arguments (hosts node))))
+        _       (.put (.environment builder) "GOSSIP_SSH_PASSWORD" (password))
+        process (.start builder)
+        errors  (future (slurp (.getErrorStream process)))
+        problem (util/timeout (* attempt (:connect timeouts)) "timed out"
+                              (while (and (.isAlive process) (not (.exists socket)))
+                                (Thread/sleep 10))
+                              (when-not (.isAlive process) @errors))]
+    (when problem
+      (.destroy process))
+    (cond
+      (nil? problem)
+      {:process process, :socket socket}
 
-(defn- with-timeout
-  [host ms description f]
-  (let [result (unless-blocked #(util/timeout ms ::timed-out (f)))]
-    (if (= ::timed-out result)
-      (throw (error/brief (str host " did not respond within " ms " ms: " (abbreviate description))
-                          {:type ::timeout, :node host}))
-      result)))
+      (and (< attempt attempts) (not (re-find #"(?i)denied|host key" problem)))
+      (do (Thread/sleep 200)
+          (recur session (inc attempt)))
 
-(defn- connect
-  [{:keys [remote timeouts addresses]} {:keys [host username], :as spec}]
-  (loop [attempt 1]
-    (let [spec   (assoc spec :host (get addresses host host))
-          result (try
-                   (with-timeout host (* attempt (:connect timeouts)) "SSH"
-                     #(core/connect remote spec))
-                   (catch clojure.lang.ExceptionInfo e e))]
-      (cond
-        (not (instance? Throwable result))
-        result
+      :else
+      (throw (error/brief (str "no SSH connection to " (:user (hosts node)) "@" node ": "
+                               (abbreviate problem))
+                          {:type :jepsen.control/ssh-failed})))))
 
-        (and (< attempt connect-attempts)
-             (not-any? #(instance? UserAuthException %) (error/causes result)))
-        (do (Thread/sleep 200)
-            (recur (inc attempt)))
+(defn- run-once!
+  "Copies `inputs` to the command, and its output to `file`, or else to :out."
+  [node socket {:keys [cmd inputs file timeout-ms]}]
+  ;; The proxy keeps ssh from opening a connection of its own.
+  (let [command ["ssh" "-F" "/dev/null" "-o" "ProxyCommand=false" "-S" socket "node" cmd]
+        process (.start (programs/detached command))
+        out     (StringWriter.)
+        copied  (future (io/copy (.getInputStream process) (or file out)))
+        err     (future (slurp (.getErrorStream process)))]
+    (future (with-open [in (.getOutputStream process)]
+              (run! #(io/copy % in) (remove nil? inputs))))
+    (try
+      (when-not (.waitFor process timeout-ms TimeUnit/MILLISECONDS)
+        (throw (error/brief (str node " did not respond within " timeout-ms " ms: " (abbreviate cmd))
+                            {:type ::timeout})))
+      @copied
+      {:host node, :cmd cmd, :exit (.exitValue process), :out (str out), :err @err}
+      (finally
+        (.destroyForcibly (.toHandle process))))))
 
-        :else
-        (throw (error/brief
-                 (str "no SSH connection to " username "@" host
-                      (when (< 1 attempt) (str " in " attempt " attempts")) ": "
-                      (if (= ::timeout (:type (ex-data result)))
-                        "timed out"
-                        (abbreviate (ex-message (util/ex-root-cause result)))))
-                 {:type ::no-connection, :node host}))))))
+(defn- run-with-retries!
+  "Replaces a lost connection. Exit code 255 may also be the command's own."
+  [{:keys [node connection], :as session} call attempt]
+  (let [{:keys [process socket], :as used} @connection
+        result (run-once! node socket call)
+        probe  {:cmd "true", :timeout-ms (:command timeouts)}]
+    (cond
+      (or (not= 255 (:exit result)) (zero? (:exit (run-once! node socket probe))))
+      result
 
-(defrecord TimeoutRemote [remote timeouts addresses host]
+      (< attempt attempts)
+      (do (locking connection
+            (when (identical? used @connection)
+              (Process/.destroy process)
+              (reset! connection (open session 1))))
+          (recur session call (inc attempt)))
+
+      :else
+      (throw (error/brief (str "SSH to " node " failed: " (abbreviate (:err result)))
+                          {:type :jepsen.control/ssh-failed})))))
+
+(defn- call!
+  "Sends the password only to a sudo that reads it. Otherwise the command would."
+  [{:keys [^Semaphore permits password sudo-asks?], :as session} kind {:keys [cmd in file]}]
+  (when (and (realized? blocked) (not *took-over?*))
+    @(promise))
+  (let [secret (when (and sudo-asks? (str/starts-with? cmd "sudo -k -S "))
+                 (str (password) "\n"))
+        call   {:cmd cmd, :inputs [secret in], :file file, :timeout-ms (timeouts kind)}]
+    (.acquire permits)
+    (try
+      (run-with-retries! session call 1)
+      (finally
+        (.release permits)))))
+
+(defn- transfer!
+  [session context action]
+  (core/throw-on-nonzero-exit (call! session :transfer (core/wrap-sudo context action))))
+
+;; `hosts` maps each node to its `gossip-rs.hosts/login`. `password` is a function,
+;; because Jepsen stores and prints the passwords that it knows.
+(defrecord SSH [hosts password]
   core/Remote
-  (connect [this spec]
-    (assoc this :host (:host spec), :remote (connect this spec)))
+  (connect [this {:keys [host]}]
+    (let [session (assoc this :node host, :permits (Semaphore. max-calls true))
+          session (assoc session :connection (atom (open session 1)))]
+      (assoc session :sudo-asks? (not= 0 (:exit (call! session :command {:cmd "sudo -k -n true"}))))))
 
-  (disconnect! [_]
-    (with-timeout host (:connect timeouts) "closing SSH"
-      #(core/disconnect! remote)))
+  (disconnect! [this]
+    (Process/.destroy (:process @(:connection this))))
 
-  (execute! [_ context action]
-    (with-timeout host (:command timeouts) (:cmd action)
-      #(core/execute! remote context action)))
+  (execute! [this _ action]
+    (merge action (call! this :command action)))
 
-  (upload! [_ context local-paths remote-path more]
-    (with-timeout host (:transfer timeouts) (str "upload of " remote-path)
-      #(core/upload! remote context local-paths remote-path more)))
+  ;; The size shows whether the whole file was read.
+  (upload! [this context local-paths remote-path _]
+    (doseq [^File file (map io/file local-paths)
+            :let       [path (core/escape remote-path)]]
+      (transfer! this context
+                 {:cmd (str "umask 077 && cat >" path
+                            " && test $(wc -c <" path ") = " (Files/size (.toPath file))
+                            (when (.canExecute file) (str " && chmod 755 " path)))
+                  :in  file})))
 
-  (download! [_ context remote-paths local-path more]
-    (with-timeout host (:transfer timeouts) (str "download of " remote-paths)
-      #(core/download! remote context remote-paths local-path more))))
-
-(defn with-timeouts
-  "Wraps a remote. Jepsen's retries go outside the timeouts, because they replace
-  a failed connection. `addresses` maps node names to addresses."
-  [remote timeouts addresses]
-  (retry/remote (->TimeoutRemote remote timeouts addresses nil)))
-
-(defn- sudo-needs-password?
-  [session]
-  (not= 0 (:exit (core/execute! session {} {:cmd "sudo -k -n true"}))))
-
-;; Jepsen's :sudo-password would be stored with the test and printed in exceptions,
-;; and its uploads omit it. `password` is a function that returns the password.
-(defrecord PasswordRemote [remote password needed?]
-  core/Remote
-  (connect [this spec]
-    (let [session (-> (core/connect remote (assoc spec :password (password)))
-                      (update :conn-spec dissoc :password))]
-      ;; If sudo did not read the password, the command would.
-      (assoc this :remote session, :needed? (sudo-needs-password? session))))
-
-  (disconnect! [_]
-    (core/disconnect! remote))
-
-  (execute! [_ context {:keys [cmd in], :as action}]
-    (if (and needed? (str/starts-with? cmd "sudo -k -S "))
-      (-> (core/execute! remote context (assoc action :in (str (password) "\n" in)))
-          (assoc :in in))
-      (core/execute! remote context action))))
-
-(def upload-dir
-  "Replaces the folder for uploads in progress that all Jepsen suites share."
-  "/tmp/gossip-jepsen-uploads")
-
-(alter-var-root #'scp/tmp-dir (constantly upload-dir))
-
-(defn ssh
-  [addresses password]
-  (-> (:remote (sshj/remote))
-      (update :cmd-remote ->PasswordRemote password nil)
-      (with-timeouts default-timeouts addresses)))
+  (download! [this _ remote-path local-path _]
+    (transfer! this {:sudo "root"}
+               {:cmd (core/escape [:cat remote-path]), :file (io/file local-path)})))
 
 (defn error-message
   "An exception's message in one line. Jepsen's own contain the whole command."
   [e]
   (let [{:keys [type host exit err cmd]} (ex-data e)]
-    (case type
-      :jepsen.control/ssh-failed
-      (str "SSH to " host " failed: " (ex-message (util/ex-root-cause e)))
-
-      :jepsen.control/nonzero-exit
+    (if (= :jepsen.control/nonzero-exit type)
       (str host ": "
            (or (last (remove str/blank? (str/split-lines (str err))))
                (str/replace (abbreviate cmd) #"^sudo .*? bash -c \"cd [^;]*; *" ""))
            " (exit " exit ")")
-
       (first (str/split-lines (or (ex-message e) (str e)))))))
 
 (defn connection-error?
@@ -166,7 +173,7 @@
   A command that times out is none, because the service may have made it hang."
   [e]
   (->> (error/causes e)
-       (some (comp #{::no-connection :jepsen.control/ssh-failed} :type ex-data))
+       (some (comp #{:jepsen.control/ssh-failed} :type ex-data))
        boolean))
 
 (defn with-error

@@ -22,7 +22,9 @@
    :replayed?     (some? (:schedule-file test))
    :must-overlap? (:must-overlap? test)
    :crash         (:crash test)
-   :retryable?    (:retryable? test)
+   :interrupted?  (:interrupted? test)
+   :retryable?    (or (:retryable? test) (:interrupted? test))
+   :zero-ms       (:zero-ms test)
    :folder        (str (store/path test))
    :result-file   (some-> (:result-file test) io/file .getAbsolutePath)})
 
@@ -31,12 +33,19 @@
   {:election-timeout-ms election-timeout-ms
    :settings-notes      notes})
 
+(defn describe!
+  "Writes run.edn, which `gossip-verify` needs in addition to the history."
+  [test findings]
+  (spit (store/path! test "run.edn")
+        (prn-str (cond-> (merge (settings test) (node-settings test) findings)
+                   (:interrupted? test)
+                   (update :missing-evidence conj "the run was interrupted")))))
+
 (defn write!
   "Returns the :verdict of `gossip-verify`, and the :report as text."
   [test findings]
-  (let [result (verify/check! (.getCanonicalPath (store/path! test))
-                              (merge (settings test) (node-settings test) findings)
-                              #(info %))]
+  (describe! test findings)
+  (let [result (verify/check! (.getCanonicalPath (store/path! test)) #(info %))]
     (when-let [error (:error (:verdict result))]
       (warn "gossip-verify gave no verdict:" error))
     result))

@@ -51,9 +51,10 @@
    ["--bin" (unless-default (:default-bin test programs/worker) (:bin test))]
    ["--old-bin" (:old-bin test)]
    ["--node-flags" (:flags (:node-settings test))]
+   ["--node-log" (:node-log test)]
    ["--mutant" (:mutant test)]
    ["--shared" (unless-default "/shared" (:shared test))]
-   ["--username" (unless-default "root" (:username test))]
+   ["--username" (:username test)]
    ["--ssh-private-key" (:ssh-private-key test)]
    ["--system-clock" (:system-clock test)]
    ["--tls" (:tls test)]])

@@ -2,8 +2,7 @@
   "The folder that all nodes share. Real workers keep their files in it."
   (:require
    [clojure.string :as str]
-   [gossip-rs.node :as node]
-   [jepsen.core :as jepsen]))
+   [gossip-rs.node :as node]))
 
 (defn path
   [test & names]
@@ -15,7 +14,7 @@
   [test node required?]
   (when (or required? (node/succeeds? :test :-d (:shared test)))
     (node/succeeds? :install :-D "/dev/null" (path test (str "node-" node))))
-  (jepsen/synchronize test)
+  (node/await-others! test)
   (when-not (apply node/succeeds? :ls (map #(path test (str "node-" %)) (:nodes test)))
     (str "the nodes do not share the folder " (:shared test)
          "; name a shared one with --shared")))

@@ -1,6 +1,7 @@
 (ns gossip-rs.stored
   "Checks a stored run again, by the rules of its own release."
   (:require
+   [clojure.edn :as edn]
    [clojure.tools.logging :refer [warn]]
    [gossip-rs.checker :as checker]
    [gossip-rs.nemesis :as nemesis]
@@ -51,11 +52,22 @@
                    (workload-checkers test (:results stored)))]
     (assoc test :checker (checker/checker checkers (:perf (nemesis/package test))))))
 
+(defn ending
+  "Whether and why a run ended early."
+  [test]
+  (let [file (store/path test "run.edn")]
+    (cond
+      (.isFile file)
+      (select-keys (edn/read-string (slurp file)) [:crash :interrupted? :retryable? :zero-ms])
+
+      (not (.isFile (store/path test "history.edn")))
+      {:crash "it did not finish"})))
+
 (defn check!
   "Runs the checkers, and stores and returns their results. A run that ended early
-  has its operations only in test.jepsen."
+  may have its operations only in test.jepsen."
   [test]
-  (when-not (.isFile (store/path test "history.edn"))
+  (when (or (:crash test) (not (.isFile (store/path test "history.edn"))))
     (store/write-history! test))
   (let [results (check (:checker test) test (:history test) {})]
     (try

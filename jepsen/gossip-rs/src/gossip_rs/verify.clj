@@ -130,8 +130,7 @@
   "Starts measuring CPU starvation into a run's folder. Returns a function that
   stops it."
   [folder]
-  (let [command [programs/verifier "monitor" (str folder)]
-        process (.start (ProcessBuilder. ^java.util.List command))]
+  (let [process (.start (programs/detached [programs/verifier "monitor" folder]))]
     (fn []
       (.close (.getOutputStream process))
       (.waitFor process))))
@@ -163,11 +162,10 @@
     {:exit (.waitFor process), :report @report}))
 
 (defn check!
-  "Checks the history in a run's folder, adds `findings`, and writes the reports.
+  "Checks the history in a run's folder, adds run.edn, and writes the reports.
   Returns the :report as text, and the :verdict."
-  [folder findings log]
+  [folder log]
   (let [verdict (io/file folder "verdict.edn")]
-    (spit (io/file folder "run.edn") (prn-str findings))
     (io/delete-file verdict true)
     (let [last-line (atom nil)
           {:keys [exit report]} (judge! folder #(log (reset! last-line %)))

@@ -2,13 +2,15 @@
   "The command line, with everything real except the nodes and the run itself."
   (:require
    [clojure.java.io :as io]
+   [clojure.java.shell :as shell]
    [clojure.string :as str]
    [clojure.test :refer [are deftest is]]
    [gossip-rs.cli :as cli]
-   [gossip-rs.containers :as containers]
    [gossip-rs.core :as core]
    [gossip-rs.custom :as custom]
    [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.hosts :as hosts]
+   [gossip-rs.interrupt :as interrupt]
    [gossip-rs.main :as main]
    [gossip-rs.options :as options]
    [gossip-rs.plan :as plan]
@@ -23,8 +25,8 @@
 (defn- prepare
   "The options of a command line, or its usage error. n1 to n5 exist."
   [line & {:keys [without-ssh]}]
-  (with-redefs [containers/await-ssh (fn [nodes _] (filter (set without-ssh) nodes))
-                containers/address   #(when (re-matches #"n\d" %) "127.0.0.1")]
+  (with-redefs [hosts/await-ssh (fn [nodes _] (filter (set without-ssh) nodes))
+                hosts/address   #(when (re-matches #"n\d" %) "127.0.0.1")]
     (let [[command & arguments] (str/split line #" ")]
       (try
         (plan/prepare command (options/parse command arguments))
@@ -127,6 +129,7 @@
     "test --time-limit 0"          #"must be a whole number from 1"
     "test --time-limit 5001"       #"more than 1000000 operations"
     "test --time-limit 4900"       #"heap.*JEPSEN_HEAP=6g"
+    "test --node-log warn"         #"must be debug, trace"
     "test --repeat 0"              #"must be a whole number from 1"
     "test --planner 5"             #"must be a whole number from 1 to 4"
     "test --nemesis-interval 0"    #"must be a number from 0.1"
@@ -198,13 +201,15 @@
     (is (str/includes? output "2 of 3 runs failed"))))
 
 (defn- crash-after
-  "Stands in for a run that records this history, and then loses its SSH connection."
-  [history test]
+  "Stands in for a run that records this history, calls `before-crash` with the
+  test, and then loses its SSH connection."
+  [history before-crash test]
   (store/with-handle [test test]
     (store/with-history! [test (store/save-0! test)]
       (doseq [[index op] (map-indexed vector history)]
         (store.format/append-to-big-vector-block! (:history-writer (:store test))
                                                   (history/op (assoc op :index index))))
+      (before-crash test)
       (throw (ex-info "planted" {:type :jepsen.control/ssh-failed})))))
 
 (deftest a-crash-hides-no-violation-and-its-folder-can-be-analyzed-anywhere
@@ -213,12 +218,35 @@
                           (fixtures/bad-history "S2-stale-fence-accepted")           1}]
     (fixtures/with-folder
       #(with-redefs [store/base-dir (str (io/file % "store"))
-                     jepsen/run!    (partial crash-after history)]
+                     jepsen/run!    (partial crash-after history identity)]
          (let [moved (io/file % "moved")]
            (with-out-str
              (is (= code (cli/execute! "test" (prepare "test --nemesis none"))))
              (is (.renameTo (.getCanonicalFile (io/file % "store/current")) moved))
-             (is (= code (cli/execute! "analyze" {:test (str moved)})))))))))
+             (dotimes [_ 2]
+               (is (= code (cli/execute! "analyze" {:test (str moved)}))))))))))
+
+(defn- interrupt-and-copy!
+  "Copies the run's folder as it is when the JVM halts."
+  [copy test]
+  (swap! (:recording test) merge (:store test) {:stop-monitor! (constantly nil)})
+  (#'interrupt/save! test)
+  (shell/sh "cp" "-r" (str (store/path test)) copy))
+
+(deftest both-commands-analyze-an-interrupted-run
+  (doseq [[history code] {[]                                                         2
+                          (fixtures/sequential-history {:f :digest, :out {:exit 0}}) 2
+                          (fixtures/bad-history "S2-stale-fence-accepted")           1}]
+    (fixtures/with-folder
+      (fn [folder]
+        (let [copy (str folder "/copy")]
+          (with-redefs [store/base-dir (str folder "/store")
+                        jepsen/run!    (partial crash-after history #(interrupt-and-copy! copy %))]
+            (with-out-str
+              (cli/execute! "test" (prepare "test --nemesis none"))
+              (dotimes [_ 2]
+                (is (= code (:exit (shell/sh programs/verifier "analyze" copy))))
+                (is (= code (cli/execute! "analyze" {:test copy})))))))))))
 
 (deftest the-test-map-does-not-reveal-the-password
   (let [options (assoc (prepare "test --password swordfish") :argv ["--password" "swordfish"])

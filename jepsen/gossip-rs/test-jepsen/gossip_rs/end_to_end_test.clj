@@ -6,9 +6,9 @@
    [clojure.test :refer [deftest is testing]]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.cluster :as cluster]
-   [gossip-rs.containers :as containers]
    [gossip-rs.core :as core]
    [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.hosts :as hosts]
    [gossip-rs.options :as options]
    [gossip-rs.part.scan :as scan]
    [gossip-rs.plan :as plan]
@@ -69,7 +69,7 @@
     (fn [folder]
       (with-redefs [store/base-dir       (str folder)
                     connection/port      (free-port)
-                    containers/await-ssh (constantly nil)
+                    hosts/await-ssh (constantly nil)
                     scan/part            (constantly nil)]
         (let [options (->> ["--workload" workload "--nemesis" "none" "--nodes" "127.0.0.1"
                             "--seed" "1" "--concurrency" "4" "--time-limit" "6"]

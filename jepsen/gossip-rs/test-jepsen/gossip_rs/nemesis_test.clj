@@ -156,7 +156,9 @@
                 (with-nodes {:schedule [{:f f}]} #(when (str/includes? % "ls /usr/lib") faketime)
                   (fn [test commands]
                     (gdb/set-state! test "n1" :up? false)
-                    (c/with-node test "n1" (db/setup! (:db test) test "n1"))
+                    (c/with-node test "n1"
+                      (db/setup! (:db test) test "n1")
+                      (db/start! (:db test) test "n1"))
                     (first (filter #(str/includes? % "start-stop-daemon") @commands)))))]
     (is (not (re-find #"unsafe-testing|LD_PRELOAD" (start :kill "/lib.so"))))
     (is (re-find #"LD_PRELOAD=/lib.so.*--clock-control" (start :skew "/lib.so")))

@@ -16,7 +16,6 @@
                    :test-seed    7
                    :bin          "my build"
                    :mutant       "m"
-                   :username     "root"
                    :shared       "/shared"})))
   (is (re-find #" --shared /mnt --username admin --ssh-private-key key --system-clock --tls$"
                (command {:shared          "/mnt"

@@ -46,6 +46,11 @@
               (run! #(% test seconds) (keep :heal-cluster packages))
               (cluster/await-serving! test (:nodes test) seconds))))
 
+(defn zero-ms
+  "The wall clock at the history's time 0."
+  []
+  (- (System/currentTimeMillis) (quot (util/relative-time-nanos) 1000000)))
+
 (defn- heal!
   [packages test op]
   (let [node-errors   (heal-nodes! packages test)
@@ -56,11 +61,7 @@
         faulty        (if (and cluster-error (seq node-errors))
                         (:nodes test)
                         (keys node-errors))]
-    (cond-> (assoc op
-                   :value {:unmended (vec faulty)}
-                   ;; The wall clock at the history's time 0, for the nodes' logs.
-                   :zero-ms (- (System/currentTimeMillis)
-                               (quot (util/relative-time-nanos) 1000000)))
+    (cond-> (assoc op :value {:unmended (vec faulty)}, :zero-ms (zero-ms))
       (seq errors)
       (assoc :error [(if (seq faulty) :heal-failed :not-serving)
                      (str/join "; " errors)])
