@@ -10,20 +10,13 @@
    [jepsen.db :as db]
    [jepsen.store :as store]))
 
-(defn- attempt
-  [description f]
-  (try
-    (f)
-    (catch Exception e
-      (warn description "failed:" (remote/error-message e)))))
-
 (defn- clean-up-nodes!
   "Saves all logs first, because one node's teardown causes errors on the others."
   [{:keys [db os leave-db-running?], :as test}]
   (let [sessions @(:reserved os)
         on-nodes (fn [description f]
                    (c/with-nodes (assoc test :sessions sessions) (keys sessions)
-                     (attempt description #(f test c/*host*))))]
+                     (remote/error-of description #(f test c/*host*))))]
     (on-nodes "saving the logs" gdb/download-logs!)
     (when-not leave-db-running?
       (on-nodes "cleaning up" (partial db/teardown! db)))))
@@ -35,13 +28,13 @@
         folder    (store/path test)
         complete? (.isFile (store/path test "history.edn"))
         test      (assoc test :interrupted? true, :zero-ms zero-ms, :crash "a signal ended it")]
-    (attempt "ending the history" #(some-> history-writer java.io.Closeable/.close))
+    (remote/error-of "ending the history" #(some-> history-writer java.io.Closeable/.close))
     (warn "Interrupted; saving the run and cleaning up. Check it with: analyze --test" (str folder))
-    (attempt "describing the run" #(report/describe! test {}))
+    (remote/error-of "describing the run" #(report/describe! test {}))
     (let [cleanup (future (clean-up-nodes! test))]
       (when history-writer
         (stop-monitor!)
-        (attempt "writing the history" #(store/write-history! (store/test (str folder)))))
+        (remote/error-of "writing the history" #(store/write-history! (store/test (str folder)))))
       @cleanup)
     (report/describe! (cond-> test complete? (dissoc :crash))
                       {:violations (:wrong (nodes/check folder (:nodes test)))})))

@@ -1,8 +1,8 @@
 (ns gossip-rs.nemesis
   "Composes the families of faults under `gossip-rs.nemesis.*`.
 
-  Each is a Jepsen nemesis package, with a :nemesis and a :perf style. It has no
-  generator, because the seeded schedule drives it. It may also have:
+  Each is a package with the :fs of its steps, a function that can :invoke them as
+  (fn [test op] completion), and a :perf style. It may also have:
 
     :setup-node, :teardown-node  see `gossip-rs.db`
     :before-step                 (fn [test op]) may delay any step
@@ -26,7 +26,6 @@
    [gossip-rs.nemesis.upgrade :as upgrade]
    [gossip-rs.verify :as verify]
    [jepsen.nemesis :as nemesis]
-   [jepsen.nemesis.combined :as combined]
    [jepsen.store :as store]))
 
 (def ^:private families
@@ -66,11 +65,11 @@
 
 (defn- invoke-step
   "The completion's :resolved is the planned value with names in place of roles."
-  [nemesis test {:keys [f value], :as op}]
+  [handlers test {:keys [f value], :as op}]
   (let [resolved (resolve-targets value (:nodes test) (memoize #(cluster/leader test)))
         op       (cond-> (assoc op :value resolved)
                    (not= value resolved) (assoc :resolved resolved))]
-    (-> (step/attempt op #(nemesis/invoke! nemesis test (assoc op :f (dispatch-f op))))
+    (-> (step/attempt op #((handlers (dispatch-f op)) test (assoc op :f (dispatch-f op))))
         (assoc :f f))))
 
 (defn- record-event
@@ -79,29 +78,24 @@
   (step/attempt op #(when (empty? (:value op))
                       (step/no-effect! "it did not occur"))))
 
-(defrecord ScheduleNemesis [nemesis before-step]
-  nemesis/Reflection
-  (fs [_]
-    (nemesis/fs nemesis))
-
+(defrecord ScheduleNemesis [handlers before-step]
   nemesis/Nemesis
   ;; The nemesis lives exactly as long as the deadlines that starvation affects.
   (setup! [this test]
     (swap! (:recording test) assoc
            :stop-monitor! (verify/start-monitor! (store/path! test))
            :zero-ms (heal/zero-ms))
-    (update this :nemesis nemesis/setup! test))
+    this)
 
   (invoke! [_ test op]
     (run! #(% test op) before-step)
     (let [completion (if (:event? op)
                        (record-event op)
-                       (invoke-step nemesis test op))]
+                       (invoke-step handlers test op))]
       (info (:f completion) (pr-str (:value completion)))
       completion))
 
   (teardown! [_ test]
-    (nemesis/teardown! nemesis test)
     (when-let [stop-monitor! (:stop-monitor! @(:recording test))]
       (stop-monitor!))))
 
@@ -109,8 +103,10 @@
   "All families in one package. Its :hooks are for the DB."
   [opts]
   (let [packages (mapv #(% opts) families)
-        composed (combined/compose-packages (conj packages (heal/package packages)))]
-    {:nemesis     (->ScheduleNemesis (:nemesis composed) (keep :before-step packages))
-     :perf        (:perf composed)
+        handlers (into {} (for [package (conj packages (heal/package packages))
+                                f       (:fs package)]
+                            [f (:invoke package)]))]
+    {:nemesis     (->ScheduleNemesis handlers (keep :before-step packages))
+     :perf        (into #{} (mapcat :perf) packages)
      :hooks       (map #(select-keys % [:setup-node :teardown-node]) packages)
      :wrap-client (apply comp (keep :wrap-client packages))}))

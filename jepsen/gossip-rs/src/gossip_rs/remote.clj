@@ -4,6 +4,7 @@
   (:require
    [clojure.java.io :as io]
    [clojure.string :as str]
+   [clojure.tools.logging :refer [warn]]
    [gossip-rs.error :as error]
    [gossip-rs.programs :as programs]
    [jepsen.control.core :as core]
@@ -167,6 +168,16 @@
                (str/replace (abbreviate cmd) #"^sudo .*? bash -c \"cd [^;]*; *" ""))
            " (exit " exit ")")
       (first (str/split-lines (or (ex-message e) (str e)))))))
+
+(defn error-of
+  "Calls `f`. Returns nil, or logs and returns the message of its exception."
+  [activity f]
+  (try
+    (f)
+    nil
+    (catch Exception e
+      (warn activity "failed:" (error-message e))
+      (error-message e))))
 
 (defn connection-error?
   "Whether an exception is a failure of SSH, which says nothing about the service.

@@ -59,7 +59,7 @@
 (deftest every-fault-in-the-table-has-a-nemesis-and-a-plot-style
   (let [{:keys [nemesis perf]} (gnemesis/package {})]
     (doseq [{:keys [start stop]} (:faults (verify/catalog))]
-      (is (every? (nemesis/fs nemesis) (cons start stop)) (str start))
+      (is (every? (set (keys (:handlers nemesis))) (cons start stop)) (str start))
       (is (some #(contains? (:start %) start) perf) (str start)))))
 
 (deftest the-readmes-example-nemesis-restarts-its-node

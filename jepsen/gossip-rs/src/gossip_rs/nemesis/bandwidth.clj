@@ -7,8 +7,7 @@
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
-   [jepsen.control :as c]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.control :as c]))
 
 (def ^:private qdisc
   "The handle of our queueing discipline, so that no other one is removed."
@@ -57,26 +56,17 @@
   (when (zero? (reduce + (vals (c/on-nodes test widen-node!))))
     (step/no-effect! "no packet was delayed")))
 
-(defrecord BandwidthNemesis []
-  nemesis/Reflection
-  (fs [_]
-    #{:narrow-links :widen-links})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (case (:f op)
-      :narrow-links (step/attempt (assoc-in op [:value :nodes] (:nodes test))
-                                  #(narrow! test (:bytes-per-second (:value op))))
-      :widen-links  (step/attempt op #(widen! test))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [test op]
+  (case (:f op)
+    :narrow-links (step/attempt (assoc-in op [:value :nodes] (:nodes test))
+                                #(narrow! test (:bytes-per-second (:value op))))
+    :widen-links  (step/attempt op #(widen! test))))
 
 (defn package
   [_]
-  {:nemesis       (->BandwidthNemesis)
+  {:fs            #{:narrow-links :widen-links}
+   :invoke        invoke!
    :heal-node     widen-node!
    :teardown-node widen-node!
    :perf          #{(faults/plot-style :narrow-links "#E8C5D5")}})

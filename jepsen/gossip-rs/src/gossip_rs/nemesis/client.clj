@@ -6,8 +6,7 @@
    [gossip-rs.client.api :as api]
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
-   [jepsen.client :as client]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.client :as client]))
 
 (def ^:private no-faults
   "The state has the time until which each thread is :paused, each node's fault,
@@ -84,32 +83,23 @@
   (let [until (+ (System/nanoTime) (* 1000000 (+ 500 (* 2 lease-ms))))]
     (swap! state update :paused into (zipmap workers (repeat until)))))
 
-(defrecord ClientNemesis [state]
-  nemesis/Reflection
-  (fs [_]
-    #{:pause-workers :resume-workers :start-client-fault :stop-client-fault})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test {:keys [f value], :as op}]
-    (case f
-      :pause-workers      (pause! state test (:workers value))
-      :resume-workers     (swap! state assoc :paused {})
-      :start-client-fault (swap! state #(-> (assoc % :affected 0)
-                                            (assoc-in [:faults (:node value)]
-                                                      (:how value))))
-      :stop-client-fault  (swap! state assoc :faults {}))
-    (step/attempt op #(when (and (= :stop-client-fault f) (zero? (:affected @state)))
-                        (step/no-effect! "no client met the fault"))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [state test {:keys [f value], :as op}]
+  (case f
+    :pause-workers      (pause! state test (:workers value))
+    :resume-workers     (swap! state assoc :paused {})
+    :start-client-fault (swap! state #(-> (assoc % :affected 0)
+                                          (assoc-in [:faults (:node value)]
+                                                    (:how value))))
+    :stop-client-fault  (swap! state assoc :faults {}))
+  (step/attempt op #(when (and (= :stop-client-fault f) (zero? (:affected @state)))
+                      (step/no-effect! "no client met the fault"))))
 
 (defn package
   [_]
   (let [state (atom no-faults)]
-    {:nemesis     (->ClientNemesis state)
+    {:fs          #{:pause-workers :resume-workers :start-client-fault :stop-client-fault}
+     :invoke      (partial invoke! state)
      :wrap-client #(->FaultyClient state % nil)
      :heal-node   (fn [_ _] (reset! state no-faults))
      :perf        #{(faults/plot-style :start-client-fault "#E9E1A0")}}))

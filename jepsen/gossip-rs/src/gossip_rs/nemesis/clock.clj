@@ -17,8 +17,7 @@
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
-   [jepsen.control :as c]
-   [jepsen.nemesis :as nemesis])
+   [jepsen.control :as c])
   (:import
    (java.math BigDecimal)
    (java.time Instant)))
@@ -177,30 +176,21 @@
                     [node (/ (get-in skews [node :wall-ms] 0) 1000.0)]))))
 
 ;; `clocks` is an atom of {node {:method :boot-id}}.
-(defrecord ClockNemesis [clocks]
-  nemesis/Reflection
-  (fs [_]
-    #{:skew :reset-clock})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test {:keys [f value], :as op}]
-    (case f
-      :skew        (step/attempt (with-offsets op test value)
-                                 #(skew! clocks test value))
-      :reset-clock (step/attempt (with-offsets op test {})
-                                 #(step/on-nodes! test
-                                                  (:nodes test)
-                                                  (partial reset-node! clocks)))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [clocks test {:keys [f value], :as op}]
+  (case f
+    :skew        (step/attempt (with-offsets op test value)
+                               #(skew! clocks test value))
+    :reset-clock (step/attempt (with-offsets op test {})
+                               #(step/on-nodes! test
+                                                (:nodes test)
+                                                (partial reset-node! clocks)))))
 
 (defn package
   [_]
   (let [clocks (atom {})]
-    {:nemesis       (->ClockNemesis clocks)
+    {:fs            #{:skew :reset-clock}
+     :invoke        (partial invoke! clocks)
      :setup-node    (partial setup-node! clocks)
      :heal-node     (partial reset-node! clocks)
      :teardown-node teardown-node!

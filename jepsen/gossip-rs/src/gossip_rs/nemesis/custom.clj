@@ -6,8 +6,7 @@
    [gossip-rs.custom :as custom]
    [gossip-rs.db :as db]
    [gossip-rs.nemesis.step :as step]
-   [jepsen.control :as c]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.control :as c]))
 
 (def ^:private interruption-ms 250)
 
@@ -41,31 +40,22 @@
   (cond-> step
     (seq (:effects step)) (update :nodes #(vec (remove (partial halted? test) %)))))
 
-(defrecord CustomNemesis [packages]
-  nemesis/Reflection
-  (fs [_]
-    #{:custom})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (let [value   (without-halted-nodes test (:value op))
-          op      (assoc op :value value)
-          test    (assoc test :degraded? (:degraded? op))
-          invoke  #((:invoke (packages (:name value))) test value)
-          checked (reduce (fn [f effect] #(require-effect! test (:nodes value) f effect))
-                          invoke
-                          (:effects value))]
-      (if (empty? (:nodes value))
-        (assoc op :error [:skipped "another fault has stopped or removed its nodes"])
-        (do (checked)
-            op))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [packages test op]
+  (let [value   (without-halted-nodes test (:value op))
+        op      (assoc op :value value)
+        test    (assoc test :degraded? (:degraded? op))
+        invoke  #((:invoke (packages (:name value))) test value)
+        checked (reduce (fn [f effect] #(require-effect! test (:nodes value) f effect))
+                        invoke
+                        (:effects value))]
+    (if (empty? (:nodes value))
+      (assoc op :error [:skipped "another fault has stopped or removed its nodes"])
+      (do (checked)
+          op))))
 
 (defn package
   [opts]
-  {:nemesis (->CustomNemesis (memoize (partial custom/package opts)))
+  {:fs      #{:custom}
+   :invoke  (partial invoke! (memoize (partial custom/package opts)))
    :perf    #{{:name "custom", :fs #{:custom}, :color "#A0E9D8"}}})

@@ -10,8 +10,7 @@
    [gossip-rs.nemesis.membership :as membership]
    [gossip-rs.nemesis.step :as step]
    [jepsen.control :as c]
-   [jepsen.db :as db]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.db :as db]))
 
 (def ^:private damaged-exit-code
   "The exit code of a node that has detected damage."
@@ -58,31 +57,22 @@
   (when (zero? (delay-syncs! test (:nodes test) 0))
     (step/no-effect! "no sync was delayed")))
 
-(defrecord DiskNemesis [damage-count]
-  nemesis/Reflection
-  (fs [_]
-    #{:slow-sync :reset-sync :slow-disk :reset-disk :damage-disk})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (case (:f op)
-      :slow-sync   (slow-down! test op)
-      :reset-sync  (step/attempt op #(delay-syncs! test (:nodes test) 0))
-      :slow-disk   (slow-down! test op)
-      :reset-disk  (step/attempt op #(reset-disks! test))
-      :damage-disk (step/attempt op (fn []
-                                      (membership/require-all-members! test op)
-                                      (damage! test (:value op)
-                                               (= 1 (swap! damage-count inc)))))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [damage-count test op]
+  (case (:f op)
+    :slow-sync   (slow-down! test op)
+    :reset-sync  (step/attempt op #(delay-syncs! test (:nodes test) 0))
+    :slow-disk   (slow-down! test op)
+    :reset-disk  (step/attempt op #(reset-disks! test))
+    :damage-disk (step/attempt op (fn []
+                                    (membership/require-all-members! test op)
+                                    (damage! test (:value op)
+                                             (= 1 (swap! damage-count inc)))))))
 
 (defn package
   [{:keys [records-syncs?]}]
-  {:nemesis   (->DiskNemesis (atom 0))
+  {:fs        #{:slow-sync :reset-sync :slow-disk :reset-disk :damage-disk}
+   :invoke    (partial invoke! (atom 0))
    :heal-node (when records-syncs?
                 (fn [_ _] (disk/delay-syncs! 0)))
    :perf      #{(faults/plot-style :slow-sync "#C9C9C9")

@@ -6,12 +6,10 @@
   cluster still does not serve, that is a violation."
   (:require
    [clojure.string :as str]
-   [clojure.tools.logging :refer [warn]]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.db :as db]
    [gossip-rs.remote :as remote]
    [jepsen.control :as c]
-   [jepsen.nemesis :as nemesis]
    [jepsen.util :as util]))
 
 (defn op
@@ -19,32 +17,22 @@
   [nodes]
   {:type :info, :f :heal, :value {:unmended (vec nodes)}})
 
-(defn- error-of
-  "Calls `f`. Returns nil, or the message of its exception."
-  [f]
-  (try
-    (f)
-    nil
-    (catch Exception e
-      (warn "healing failed:" (remote/error-message e))
-      (remote/error-message e))))
-
 (defn- heal-nodes!
   "Returns {node error} for the nodes on which a command failed."
   [packages test]
   (->> (c/on-nodes test
                    (fn [test node]
-                     (error-of (fn []
-                                 (run! #(% test node) (keep :heal-node packages))))))
+                     (remote/error-of "healing" (fn []
+                                                  (run! #(% test node) (keep :heal-node packages))))))
        (filter val)
        (into (sorted-map))))
 
 (defn- heal-cluster!
   "Returns an error if the cluster does not recover within `seconds`."
   [packages test seconds]
-  (error-of (fn []
-              (run! #(% test seconds) (keep :heal-cluster packages))
-              (cluster/await-serving! test (:nodes test) seconds))))
+  (remote/error-of "healing" (fn []
+                               (run! #(% test seconds) (keep :heal-cluster packages))
+                               (cluster/await-serving! test (:nodes test) seconds))))
 
 (defn zero-ms
   "The wall clock at the history's time 0."
@@ -70,21 +58,8 @@
       (and died? cluster-error)
       (assoc :abort? true))))
 
-(defrecord HealNemesis [packages]
-  nemesis/Reflection
-  (fs [_]
-    #{:heal})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (heal! packages test op))
-
-  (teardown! [_ _]))
-
 (defn package
   "Heals the faults of these packages."
   [packages]
-  {:nemesis (->HealNemesis packages)})
+  {:fs      #{:heal}
+   :invoke  (partial heal! packages)})

@@ -8,8 +8,7 @@
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.remote :as remote]
    [jepsen.control :as c]
-   [jepsen.db :as db]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.db :as db]))
 
 (defn- remove!
   [test node seconds]
@@ -53,32 +52,23 @@
                 (fn []
                   (run! #(change! test % (step/timeout-s op)) nodes))))
 
-(defrecord MembershipNemesis []
-  nemesis/Reflection
-  (fs [_]
-    #{:shrink :grow})
+(defn- invoke!
+  [test {:keys [f value], :as op}]
+  (cond
+    (= :grow f)
+    (change-each test op (gdb/nodes-where test :out?) add!)
 
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
+    (= :damaged value)
+    (change-each test op (gdb/nodes-where test :damaged?) remove!)
 
-  (invoke! [_ test {:keys [f value], :as op}]
-    (cond
-      (= :grow f)
-      (change-each test op (gdb/nodes-where test :out?) add!)
-
-      (= :damaged value)
-      (change-each test op (gdb/nodes-where test :damaged?) remove!)
-
-      :else
-      (step/attempt op (fn []
-                         (require-all-members! test op)
-                         (change-each test op value remove!)))))
-
-  (teardown! [_ _]))
+    :else
+    (step/attempt op (fn []
+                       (require-all-members! test op)
+                       (change-each test op value remove!)))))
 
 (defn package
   [_]
-  {:nemesis      (->MembershipNemesis)
+  {:fs           #{:shrink :grow}
+   :invoke       invoke!
    :heal-cluster restore-members!
    :perf         #{(faults/plot-style :shrink "#A0E9DB")}})

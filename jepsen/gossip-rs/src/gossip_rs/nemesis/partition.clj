@@ -10,8 +10,7 @@
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
-   [jepsen.control :as c]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.control :as c]))
 
 (defn- cut-predicate
   "Returns a function that says whether the link from one node to another is cut."
@@ -160,28 +159,19 @@
   (when (zero? (reduce + (vals (c/on-nodes test clear-node!))))
     (step/no-effect! "no rule matched a packet")))
 
-(defrecord PartitionNemesis []
-  nemesis/Reflection
-  (fs [_]
-    #{:start-partition :stop-partition})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test {{shape :cut, how :how} :value, :as op}]
-    (case (:f op)
-      :start-partition (let [cut   (links shape (:nodes test))
-                             value {:shape shape, :how how, :cut cut}]
-                         (step/attempt (assoc op :value value)
-                                       #(start! test cut how)))
-      :stop-partition  (step/attempt op #(stop! test))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [test {{shape :cut, how :how} :value, :as op}]
+  (case (:f op)
+    :start-partition (let [cut   (links shape (:nodes test))
+                           value {:shape shape, :how how, :cut cut}]
+                       (step/attempt (assoc op :value value)
+                                     #(start! test cut how)))
+    :stop-partition  (step/attempt op #(stop! test))))
 
 (defn package
   [_]
-  {:nemesis       (->PartitionNemesis)
+  {:fs            #{:start-partition :stop-partition}
+   :invoke        invoke!
    :heal-node     clear-node!
    :teardown-node clear-node!
    :perf          #{(faults/plot-style :start-partition "#E9A0A0")}})

@@ -6,8 +6,7 @@
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
-   [jepsen.control :as c]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.control :as c]))
 
 (def ^:private folder
   (node/path "points"))
@@ -54,26 +53,17 @@
       {:value {:point hit}}
       (step/no-effect! "no exchange reached the point before a fault"))))
 
-(defrecord PointsNemesis [state]
-  nemesis/Reflection
-  (fs [_]
-    #{:arm-point :release-point})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (case (:f op)
-      :arm-point     (step/attempt op #(arm! state test (:point (:value op))))
-      :release-point (step/attempt op #(release! state test))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [state test op]
+  (case (:f op)
+    :arm-point     (step/attempt op #(arm! state test (:point (:value op))))
+    :release-point (step/attempt op #(release! state test))))
 
 (defn package
   [{:keys [fault-points?]}]
   (let [state (atom {})]
-    (cond-> {:nemesis (->PointsNemesis state)
+    (cond-> {:fs      #{:arm-point :release-point}
+             :invoke  (partial invoke! state)
              :perf    #{(faults/plot-style :arm-point "#C0C0C0")}}
       fault-points? (assoc :setup-node (constantly {:test-flags ["--fault-points" folder]})
                            :before-step (partial await-exchange! state)

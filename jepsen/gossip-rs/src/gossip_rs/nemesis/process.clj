@@ -7,8 +7,7 @@
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [jepsen.control :as c]
-   [jepsen.db :as db]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.db :as db]))
 
 (defn- kill!
   [test nodes]
@@ -47,28 +46,18 @@
 
 ;; `last-leader` is an atom with the leader at the last power loss. The step
 ;; `:start :followers` leaves it down.
-(defrecord ProcessNemesis [last-leader]
-  nemesis/Reflection
-  (fs [_]
-    #{:kill :power-loss :start :pause :resume})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (case (:f op)
-      :kill       (step/on-running-nodes test op (partial kill! test))
-      :power-loss (step/on-running-nodes test op
-                                         (fn [nodes]
-                                           (reset! last-leader (cluster/leader test))
-                                           (lose-power! test nodes)))
-      :start      (step/attempt op #(start! test (when (= :followers (:value op))
-                                                   @last-leader)))
-      :pause      (step/on-running-nodes test op (partial pause! test))
-      :resume     (step/attempt op #(resume! test))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [last-leader test op]
+  (case (:f op)
+    :kill       (step/on-running-nodes test op (partial kill! test))
+    :power-loss (step/on-running-nodes test op
+                                       (fn [nodes]
+                                         (reset! last-leader (cluster/leader test))
+                                         (lose-power! test nodes)))
+    :start      (step/attempt op #(start! test (when (= :followers (:value op))
+                                                 @last-leader)))
+    :pause      (step/on-running-nodes test op (partial pause! test))
+    :resume     (step/attempt op #(resume! test))))
 
 (defn- heal-node!
   [test node]
@@ -78,7 +67,8 @@
 
 (defn package
   [_]
-  {:nemesis   (->ProcessNemesis (atom nil))
+  {:fs        #{:kill :power-loss :start :pause :resume}
+   :invoke    (partial invoke! (atom nil))
    :heal-node heal-node!
    :perf      #{(faults/plot-style :kill "#E9C3A0")
                 (faults/plot-style :pause "#A0C8E9")}})

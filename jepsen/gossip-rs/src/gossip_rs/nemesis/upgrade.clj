@@ -7,8 +7,7 @@
    [gossip-rs.nemesis.membership :as membership]
    [gossip-rs.nemesis.step :as step]
    [jepsen.control :as c]
-   [jepsen.db :as db]
-   [jepsen.nemesis :as nemesis]))
+   [jepsen.db :as db]))
 
 (defn- change-build!
   "A node that is down gets the build at its next start."
@@ -22,29 +21,20 @@
       (when-not degraded?
         (cluster/await-serving! test [node] 30)))))
 
-(defrecord UpgradeNemesis []
-  nemesis/Reflection
-  (fs [_]
-    #{:upgrade :downgrade})
-
-  nemesis/Nemesis
-  (setup! [this _]
-    this)
-
-  (invoke! [_ test op]
-    (step/attempt op
-                  (fn []
-                    ;; While the last old node is out, the cluster could raise its
-                    ;; level, which would prevent the rollback.
-                    (when (= :upgrade (:f op))
-                      (membership/require-all-members! test op))
-                    (change-build! test op (= :downgrade (:f op))))))
-
-  (teardown! [_ _]))
+(defn- invoke!
+  [test op]
+  (step/attempt op
+                (fn []
+                  ;; While the last old node is out, the cluster could raise its
+                  ;; level, which would prevent the rollback.
+                  (when (= :upgrade (:f op))
+                    (membership/require-all-members! test op))
+                  (change-build! test op (= :downgrade (:f op))))))
 
 (defn package
   [_]
-  {:nemesis      (->UpgradeNemesis)
+  {:fs           #{:upgrade :downgrade}
+   :invoke       invoke!
    :heal-cluster (fn [test _]
                    (change-build! test {:value (gdb/nodes-where test :old?)} false))
    :perf         #{(faults/plot-style :upgrade "#B8E9A0")}})
