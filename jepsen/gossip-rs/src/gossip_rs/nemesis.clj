@@ -96,8 +96,7 @@
       completion))
 
   (teardown! [_ test]
-    (when-let [stop-monitor! (:stop-monitor! @(:recording test))]
-      (stop-monitor!))))
+    ((:stop-monitor! @(:recording test)))))
 
 (defn package
   "All families in one package. Its :hooks are for the DB."

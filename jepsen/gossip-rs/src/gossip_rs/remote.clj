@@ -43,11 +43,11 @@
 
 (defn- open
   "Logs in. Returns the :process that holds the connection, and its :socket."
-  [{:keys [node hosts password], :as session} attempt]
+  [{:keys [node user arguments password], :as session} attempt]
   (let [folder  (str (Files/createTempDirectory "gossip-ssh" (make-array FileAttribute 0)))
         socket  (io/file folder "socket")
         script  (io/file (io/resource "gossip-ssh"))
-        builder (programs/detached (list* script folder (:arguments (hosts node))))
+        builder (programs/detached (list* script folder arguments))
         _       (.put (.environment builder) "GOSSIP_SSH_PASSWORD" (password))
         process (.start builder)
         errors  (future (slurp (.getErrorStream process)))
@@ -66,8 +66,7 @@
           (recur session (inc attempt)))
 
       :else
-      (throw (error/brief (str "no SSH connection to " (:user (hosts node)) "@" node ": "
-                               (abbreviate problem))
+      (throw (error/brief (str "no SSH connection to " user "@" node ": " (abbreviate problem))
                           {:type :jepsen.control/ssh-failed})))))
 
 (defn- run-once!
@@ -112,11 +111,12 @@
                           {:type :jepsen.control/ssh-failed})))))
 
 (defn- call!
-  "Sends the password only to a sudo that reads it. Otherwise the command would."
-  [{:keys [^Semaphore permits password sudo-asks?], :as session} kind {:keys [cmd in file]}]
+  "Root skips sudo, which delays faults. Only a sudo that reads the password gets it."
+  [{:keys [^Semaphore permits user password sudo-asks?], :as session} kind {:keys [cmd in file]}]
   (when (and (realized? blocked) (not *took-over?*))
     @(promise))
-  (let [secret (when (and sudo-asks? (str/starts-with? cmd "sudo -k -S "))
+  (let [cmd    (cond-> cmd (= "root" user) (str/replace #"^sudo -k -S -u root " ""))
+        secret (when (and sudo-asks? (str/starts-with? cmd "sudo -k -S "))
                  (str (password) "\n"))
         call   {:cmd cmd, :inputs [secret in], :file file, :timeout-ms (timeouts kind)}]
     (.acquire permits)
@@ -134,7 +134,7 @@
 (defrecord SSH [hosts password]
   core/Remote
   (connect [this {:keys [host]}]
-    (let [session (assoc this :node host, :permits (Semaphore. max-calls true))
+    (let [session (merge this (hosts host) {:node host, :permits (Semaphore. max-calls true)})
           session (assoc session :connection (atom (open session 1)))]
       (assoc session :sudo-asks? (not= 0 (:exit (call! session :command {:cmd "sudo -k -n true"}))))))
 

@@ -128,9 +128,11 @@
 
 (defn start-monitor!
   "Starts measuring CPU starvation into a run's folder. Returns a function that
-  stops it."
+  stops it. It ignores Ctrl-C. In a session of its own, it would get more CPU time."
   [folder]
-  (let [process (.start (programs/detached [programs/verifier "monitor" folder]))]
+  (let [command ["sh" "-c" "trap '' INT TERM HUP; exec \"$0\" monitor \"$1\""
+                 programs/verifier (str folder)]
+        process (.start (ProcessBuilder. ^java.util.List command))]
     (fn []
       (.close (.getOutputStream process))
       (.waitFor process))))

@@ -65,13 +65,13 @@
               numbers                        (map str (range 20))]
           (io/copy (byte-array (range 300000)) (io/file original))
           (c/on "n1"
-                (c/su (c/upload original uploaded))
+                (c/sudo :admin (c/upload original uploaded))
                 (c/download uploaded downloaded)
                 (is (zero? (:exit (shell/sh "cmp" original downloaded))))
                 (is (thrown? Exception (c/download (str folder "/missing") downloaded)))
                 (is (= numbers (util/real-pmap #(c/exec :echo %) numbers)))
                 (is (= 255 (:exit (c/ssh* {:cmd "exit 255"}))))
-                (let [result (c/su (c/ssh* (c/wrap-sudo {:cmd "cat", :in "data"})))]
+                (let [result (c/sudo :admin (c/ssh* (c/wrap-sudo {:cmd "cat", :in "data"})))]
                   (is (= "data" (:out result)))
                   (is (not (str/includes? (pr-str result c/*session*) "swordfish")))))
           (is (= 1 (logins folder))))))))
