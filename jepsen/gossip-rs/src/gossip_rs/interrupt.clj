@@ -28,8 +28,8 @@
         folder    (store/path test)
         complete? (.isFile (store/path test "history.edn"))
         test      (assoc test :interrupted? true, :zero-ms zero-ms, :crash "a signal ended it")]
-    (remote/error-of "ending the history" #(some-> history-writer java.io.Closeable/.close))
     (warn "Interrupted; saving the run and cleaning up. Check it with: analyze --test" (str folder))
+    (remote/error-of "ending the history" #(some-> history-writer java.io.Closeable/.close))
     (remote/error-of "describing the run" #(report/describe! test {}))
     (let [cleanup (future (clean-up-nodes! test))]
       (when history-writer
