@@ -200,3 +200,17 @@
       (fn [test commands]
         (c/with-node test "n1" (db/teardown! (:db test) test "n1"))
         (is (= marked? (str/includes? (str @commands) "date -s")))))))
+
+(deftest no-server-starts-until-every-node-is-set-up
+  (with-nodes {} (constantly nil)
+    (fn [test commands]
+      (let [starts (fn [] (count (filter #(str/includes? % "start-stop-daemon") @commands)))]
+        (c/on-nodes test (partial db/setup! (:db test)))
+        (is (= 0 (starts)))
+        (db/setup-primary! (:db test) test "n1")
+        (is (= 3 (starts)))))))
+
+(deftest the-node-that-the-others-wait-for-is-named
+  (with-redefs [cluster/statuses (constantly [{:node "n1"} {:node "n3"}])]
+    (is (thrown-with-msg? Exception #"^n2 did not serve"
+                          (cluster/await-serving! {:nodes nodes} nodes 0)))))
