@@ -1,6 +1,7 @@
 //! Executes one Jepsen run, and repeats it while it has too little evidence.
 
 mod batch;
+mod unfinished;
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -87,6 +88,28 @@ impl Runner {
             .unwrap_or_else(|error| Outcome::without_result(format!("{error:#}")))
     }
 
+    /// Like [`Runner::run`], but first checks an attempt that was interrupted. A violation in it is the outcome.
+    /// Otherwise its files get the suffix `.interrupted`.
+    pub(crate) fn resume(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Outcome {
+        let log = out.join(format!("{name}.log"));
+        let folder = out.join(name);
+        if !log.exists() {
+            return self.run(out, name, seconds, options);
+        }
+
+        let interrupted = self.check_unfinished(&log, &folder, "an attempt was interrupted".into());
+        if interrupted.status == Validity::False || process::is_interrupted() {
+            return interrupted;
+        }
+        if let Err(error) = keep_attempt(&log, &folder, ".interrupted") {
+            return Outcome::without_result(format!("{error:#}"));
+        }
+
+        let mut outcome = self.run(out, name, seconds, options);
+        outcome.notes.extend(interrupted.notes);
+        outcome
+    }
+
     fn try_repeatedly(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Result<Outcome> {
         const SUFFIXES: [&str; rows::MAX_REPEATS] = [".first", ".second"];
         let log = out.join(format!("{name}.log"));
@@ -97,12 +120,7 @@ impl Runner {
             if !outcome.is_repeatable || process::is_interrupted() {
                 break;
             }
-            for path in [&log, &folder].into_iter().filter(|path| path.exists()) {
-                let mut kept = path.clone().into_os_string();
-                kept.push(suffix);
-                process::remove(kept.as_ref())?;
-                fs::rename(path, kept).with_context(|| format!("renaming {}", path.display()))?;
-            }
+            keep_attempt(&log, &folder, suffix)?;
             earlier.push(outcome.notes.join("; "));
             outcome = self.try_once(&log, &folder, seconds, options)?;
         }
@@ -132,7 +150,7 @@ impl Runner {
         let _ = process::remove(&result_path);
         let Some(result) = result else {
             // Leiningen exits with 1 if it cannot start, so an exit code alone does not prove a violation.
-            return Ok(Outcome::without_result(format!("no result, {cause}; see {}", log.display())));
+            return Ok(self.check_unfinished(log, folder, format!("no result, {cause}; see {}", log.display())));
         };
         let mut notes = vec![rows::reason(&result)];
         if exit.0.is_none() {
@@ -171,4 +189,15 @@ impl Runner {
         }
         Ok(ended)
     }
+}
+
+/// Renames an attempt's files, so that the next attempt does not replace them.
+fn keep_attempt(log: &Path, folder: &Path, suffix: &str) -> Result<()> {
+    for path in [log, folder].into_iter().filter(|path| path.exists()) {
+        let mut kept = path.as_os_str().to_owned();
+        kept.push(suffix);
+        process::remove(kept.as_ref())?;
+        fs::rename(path, kept).with_context(|| format!("renaming {}", path.display()))?;
+    }
+    Ok(())
 }

@@ -11,17 +11,20 @@ use crate::jepsen::{PROGRAM, ROOT, Runner};
 use crate::plan::{self, Run};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{Programs, Settings, Tier};
-use crate::{process, programs};
+use crate::{environment, process, programs};
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let settings = record.settings;
     let mut clusters = Runner::for_each_cluster()?;
     let out = settings.out.join("jepsen");
     process::create_folder(&out)?;
-    cluster::run_plan(Tier::Jepsen, record, &mut clusters, |runner, run| execute(runner, &out, settings, run))
+    let is_resumed = record.facts.get(environment::RESUMED).is_some();
+    cluster::run_plan(Tier::Jepsen, record, &mut clusters, |runner, run| {
+        execute(runner, &out, settings, run, is_resumed)
+    })
 }
 
-fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run) -> Row {
+fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run, is_resumed: bool) -> Row {
     let key = run.key();
     let seed = plan::seed_for(&settings.master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
     let mut options = run.options(ROOT);
@@ -33,7 +36,8 @@ fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run) -> R
         // Jepsen takes gossipctl and the scanner from the same folder.
         options.extend(["--bin".into(), format!("{ROOT}{}/gossip-worker", programs::folder(&settings.programs))]);
     }
-    let outcome = runner.run(out, &key.join("-"), run.seconds, &options);
+    let start = if is_resumed { Runner::resume } else { Runner::run };
+    let outcome = start(runner, out, &key.join("-"), run.seconds, &options);
     let note = rows::note(&outcome.earlier, outcome.notes);
     let row = Row {
         seed: seed.to_string(),

@@ -110,3 +110,42 @@ fn planted_bugs_are_searched_concurrently_after_their_control() {
     let runs = checkout.read("calls");
     assert_eq!(runs.lines().map(|run| run.contains("--mutant")).collect::<Vec<_>>(), [false, true, true]);
 }
+
+const ONE_RUN: &str = "--workload crash-recovery --nemesis none jepsen";
+const STARTED: &str = "echo Results are in store/run";
+
+#[test]
+fn a_run_without_a_result_is_kept_and_checked_but_never_passes() {
+    for (analysis, code, cells) in [
+        (violation(&["S2"]), 1, "INVALID|*|violated: S2; no result*"),
+        (pass(), 2, "unknown|*|no result*"),
+        ("exit 255".to_owned(), 2, "unknown|*its history was not checked*"),
+    ] {
+        let checkout = checkout();
+        prepare(&checkout, "crash-recovery.none.", &[format!("{STARTED}; kill -KILL $$")]);
+        prepare(&checkout, "analyze..", &[analysis]);
+        checkout.expect(code, &format!("tools/nightly {ONE_RUN}"));
+        checkout.assert_row(&format!("jepsen|crash-recovery|none|3|*|{cells}"));
+        assert_eq!(checkout.read("out/jepsen/crash-recovery-none-3-30/report.txt"), "a report");
+    }
+}
+
+#[test]
+fn a_resumed_sign_off_repeats_an_interrupted_run_only_if_it_shows_no_violation() {
+    let run = "target/signoff/1/nightly/jepsen/crash-recovery-none-3-30";
+    for (analysis, verdict, attempts, suffix) in
+        [(violation(&["S2"]), "INVALID", 1, ""), (unknown("interrupted", 2), "valid", 2, ".interrupted")]
+    {
+        let checkout = checkout();
+        let kill = after("grep -qs Results target/signoff/1/nightly/jepsen/*.log", "kill -KILL $(<pid)");
+        prepare(&checkout, "crash-recovery.none.", &[format!("{STARTED}; {kill}"), pass()]);
+        prepare(&checkout, "analyze..", &[analysis]);
+        checkout.expect(137, &format!("(echo $BASHPID >pid; exec tools/signoff 1 {ONE_RUN}); exit $?"));
+
+        // One run is too little for a sign-off.
+        checkout.expect(0, &format!("! tools/signoff 1 {ONE_RUN}"));
+        assert_line(&checkout.read("target/signoff/1/rows.tsv"), &format!("jepsen\t*\t{verdict}\t*"));
+        assert_eq!((calls(&checkout, "analyze"), calls(&checkout, "--workload")), (1, attempts));
+        assert_eq!(checkout.read(&format!("{run}{suffix}/report.txt")), "a report");
+    }
+}

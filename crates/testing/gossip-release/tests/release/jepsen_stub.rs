@@ -16,6 +16,7 @@ run() {
             --workload) workload=$2 ;;
             --nemesis) nemesis=$2 ;;
             --mutant) mutant=$2 ;;
+            --test) workload=analyze result=jepsen/gossip-rs/$2/result.json ;;
             --result-file) result=jepsen/gossip-rs/$2 ;;
         esac
         shift

@@ -1,0 +1,50 @@
+//! Keeps and checks what a run has recorded if it ended without a result.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use gossip_check::judge::Validity;
+use gossip_harness::result::{self, RunResult};
+
+use super::{Outcome, PROJECT, Runner};
+use crate::{process, rows};
+
+/// Jepsen logs this and the run's folder when a run starts.
+const FOLDER_PREFIX: &str = "Results are in ";
+
+impl Runner {
+    /// Copies the run that `log` names to `folder`. It fails if it shows a violation, and is otherwise unknown.
+    pub(super) fn check_unfinished(&mut self, log: &Path, folder: &Path, cause: String) -> Outcome {
+        let mut outcome = Outcome::without_result(cause);
+        match self.analyze(log, folder) {
+            Ok(Some(result)) if result.verdict == Validity::False => {
+                outcome.status = result.verdict;
+                outcome.notes.insert(0, rows::reason(&result));
+                outcome.result = Some(result);
+            }
+            Ok(_) => {}
+            Err(error) => outcome.notes.push(format!("its history was not checked: {error:#}")),
+        }
+        outcome
+    }
+
+    /// Returns `None` if the run had not started.
+    fn analyze(&mut self, log: &Path, folder: &Path) -> Result<Option<RunResult>> {
+        let text = fs::read_to_string(log).with_context(|| format!("reading {}", log.display()))?;
+        let Some((_, name)) = text.lines().find_map(|line| line.split_once(FOLDER_PREFIX)) else { return Ok(None) };
+        let stored = Path::new(PROJECT).join(name);
+        ensure!(stored.is_dir(), "{} is missing", stored.display());
+
+        let mut log = File::options().append(true).open(log)?;
+        let executed = self.execute(&format!("analyze --test {name}"), &mut log, Duration::from_secs(self.margin));
+        let copied = process::copy_folder(&stored, folder);
+
+        // A violation counts even if another step has failed.
+        match process::read_result::<RunResult>(&stored.join(result::FILE)) {
+            Ok(result) if result.verdict == Validity::False => Ok(Some(result)),
+            result => copied.and(executed).and(result).map(Some),
+        }
+    }
+}
