@@ -1,12 +1,13 @@
 //! The connection to one address, and how to find out whether it still works.
 
 use std::error::Error as _;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
@@ -25,6 +26,14 @@ pub(crate) struct Connection {
     /// When the last probe was answered. It is locked during a probe, so that all calls share one.
     probed: Mutex<Option<Instant>>,
     has_responded: AtomicBool,
+    last_commit: std::sync::Mutex<Option<Commit>>,
+}
+
+/// The times of a successful write.
+#[derive(Clone, Copy, Debug)]
+struct Commit {
+    sent: Instant,
+    answered: Instant,
 }
 
 impl Connection {
@@ -35,6 +44,7 @@ impl Connection {
             pipeline: Pipeline::new(Handle::current()),
             probed: Mutex::default(),
             has_responded: AtomicBool::new(false),
+            last_commit: std::sync::Mutex::default(),
         }
     }
 
@@ -51,6 +61,27 @@ impl Connection {
         is_response
     }
 
+    pub(crate) fn note_commit(&self, sent: Instant) {
+        *self.last_commit.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Commit { sent, answered: Instant::now() });
+    }
+
+    /// Resolves when a request that is sent now is overdue, which is usually after `time`.
+    ///
+    /// While earlier writes are still being answered, the request is only queued behind them, and a duplicate would
+    /// lengthen that queue. So it gets `extension` after each of them, up to a total of `limit`.
+    pub(crate) async fn overdue(&self, time: Duration, limit: Duration, extension: Duration) {
+        let sent = Instant::now();
+        let mut allowed = time;
+        while sent.elapsed() < allowed {
+            sleep(allowed.saturating_sub(sent.elapsed())).await;
+            let last = *self.last_commit.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(earlier) = last.filter(|commit| commit.sent <= sent) {
+                allowed = (earlier.answered - sent).saturating_add(extension).min(limit);
+            }
+        }
+    }
+
     /// Whether a node responds, even with an error.
     pub(crate) async fn probe(&self) -> bool {
         let response = Box::pin(bytes_codec::call(self.channel.clone(), HEALTH_CHECK, Request::new(Vec::new()))).await;
@@ -63,7 +94,13 @@ impl Connection {
     /// the connection. That timeout must be long, because it fails all calls, even those that are merely slow.
     pub(crate) async fn silence(&self, interval: Duration) {
         sleep(interval).await;
-        while let Ok(Some(probed)) = timeout(interval, self.shared_probe(interval)).await {
+        loop {
+            let probed = tokio::select! {
+                biased;
+                probed = self.shared_probe(interval) => probed,
+                () = self.overdue(interval, Duration::MAX, interval) => None,
+            };
+            let Some(probed) = probed else { return };
             sleep_until(probed + interval).await;
         }
     }

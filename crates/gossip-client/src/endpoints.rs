@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use gossip_tls::Dialer;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::transport::Endpoint;
 
 use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
+use crate::flow::Flow;
 
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +50,7 @@ pub(crate) struct Pool {
     has_succeeded: AtomicBool,
     /// The runtime of the connections, once the client has requested a guard.
     background: OnceLock<Handle>,
-    /// Limits the releases that are retried at once, because they accumulate during an outage.
-    pub(crate) release_retries: Semaphore,
+    pub(crate) flow: Flow,
     state: Mutex<State>,
 }
 
@@ -116,8 +115,6 @@ pub const LAST_WAIT: Duration = Duration::from_secs(1);
 /// extra connections are dropped.
 const MOST_CHANNELS: usize = 64;
 
-const MOST_RELEASE_RETRIES: usize = 64;
-
 /// How many cancelled calls are tracked, so that their late responses are recognized.
 const GIVEN_UP: usize = 1_024;
 
@@ -152,7 +149,7 @@ impl Pool {
             dialer,
             has_succeeded: AtomicBool::new(false),
             background: OnceLock::new(),
-            release_retries: Semaphore::new(MOST_RELEASE_RETRIES),
+            flow: Flow::default(),
             state,
         })
     }

@@ -20,6 +20,7 @@ use crate::client::Client;
 use crate::clock::{Moment, RuntimeClock, without_margin};
 use crate::endpoints::Pool;
 use crate::error::{Error, TRANSPORT};
+use crate::flow::Class;
 use crate::opid::OpId;
 use crate::options::Options;
 use crate::place::{self, LogPlace, with_place};
@@ -27,6 +28,7 @@ use crate::reason::Reason;
 use crate::types::{Grant, LeaseRef};
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+const LONGEST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The time that a node gets to remove a cancelled request from its queue.
 const CANCELLATION_TIME: Duration = Duration::from_millis(50);
@@ -176,17 +178,21 @@ impl Task {
 
         // Try a second node before the next renewal is due. A renewal may take longer, because a slow commit still
         // extends the lease.
-        let Options { deadline, attempt, drift_margin, .. } = *self.client.options();
-        let client = &self.client.with_times(deadline, attempt.min(self.timing.every / 2));
+        let client = self.client.with_at_least_default_timeouts();
+        let Options { deadline, attempt, drift_margin, .. } = *client.options();
+        let client = &client.with_times(deadline, attempt.min(self.timing.every / 2));
         let Request { ref run, first, options, .. } = self.request;
-        let lease = &lease;
-        let renew =
-            |now| async move { Ok(client.renew(OpId::rising(now), run, lease, options.lease).await?.believed_until) };
+        let renew = |_| async {
+            // The lease is timed from the op id, so that is created only when it can be sent.
+            let client = client.admit_renewal(belief.until()).await;
+            Ok(client.renew(client.op_id(), run, &lease, options.lease).await?.believed_until)
+        };
+
         // Count from when the lease was requested. After a slow response, less than `every` may be left of it.
         let requested = belief.until().before(without_margin(first, drift_margin));
         let first_interval = if first < options.lease { self.timing.every.min(first / 3) } else { self.timing.every };
         let due = next_renewal(requested.min(client.now()), first_interval);
-        keep(belief, self.timing, due, renew).await;
+        keep(belief.clone(), self.timing, due, renew).await;
     }
 
     async fn obtain(&mut self) -> Result<Held, NoGuard> {
@@ -202,7 +208,7 @@ impl Task {
     }
 
     async fn send_request(&self) -> Result<Grant, Error> {
-        let client = self.client.counting_open_attempts(self.open_attempts.clone());
+        let client = self.client.in_class(Class::Request).counting_open_attempts(self.open_attempts.clone());
         let started = Instant::now();
         loop {
             match self.request.send(&client, self.request_op, self.request.options.wait).await {
@@ -221,8 +227,10 @@ impl Task {
         if remaining() >= self.timing.notice.max(first * 2 / 3) {
             return Ok(());
         }
+
+        let client = self.client.in_class(Class::Renewal);
         for _ in 0..FIRST_RENEWALS {
-            let renewal = self.client.renew(self.client.op_id(), run, lease, first).await?;
+            let renewal = client.renew(client.op_id(), run, lease, first).await?;
             belief.extend(renewal.believed_until);
             if remaining() > self.timing.notice {
                 return Ok(());
@@ -233,20 +241,21 @@ impl Task {
     }
 
     async fn release(&self, not_before: Moment) {
-        let Some(lease) = self.find_lease().await else { return };
+        let client = self.client.with_at_least_default_timeouts().in_class(Class::Release);
+        let Some(lease) = self.find_lease(&client).await else { return };
         while self.client.now() < not_before {
             sleep(not_before.since(self.client.now()).min(RETRY_DELAY)).await;
         }
-        let _ = self.until_answered(|| self.client.release(self.release_op, &self.request.run, &lease)).await;
+        let _ = self.until_answered(|| client.release(self.release_op, &self.request.run, &lease)).await;
     }
 
     /// If the request had no effect, repeating it may grant the lease. That uses up the op id, so an attempt that is
     /// still in flight can no longer take effect.
-    async fn find_lease(&self) -> Option<LeaseRef> {
+    async fn find_lease(&self, client: &Client) -> Option<LeaseRef> {
         if self.lease.is_some() || self.open_attempts.load(Ordering::Relaxed) == 0 {
             return self.lease.clone();
         }
-        let repeat = || self.request.send(&self.client, self.request_op, Duration::ZERO);
+        let repeat = || self.request.send(client, self.request_op, Duration::ZERO);
         let mut outcome = self.until_answered(repeat).await;
         if outcome.as_ref().is_err_and(|error| matches!(error.kind(), Reason::LeaseHeld | Reason::NoShardFree)) {
             // The repeated request may have overtaken the cancellation of the queued one.
@@ -258,10 +267,11 @@ impl Task {
 
     /// Leases do not age during an outage, so one that its holder has given up may be live afterwards.
     async fn until_answered<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
+        let mut delay = RETRY_DELAY;
         let mut outcome = call().await;
         while outcome.as_ref().is_err_and(Error::is_passing) {
-            sleep(RETRY_DELAY).await;
-            let _permit = self.client.pool().release_retries.acquire().await;
+            sleep(delay).await;
+            delay = LONGEST_RETRY_DELAY.min(2 * delay);
             outcome = call().await;
         }
         outcome

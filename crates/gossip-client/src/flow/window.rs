@@ -1,0 +1,202 @@
+//! Decides which background call may send its next attempt. This is a pure state machine.
+//!
+//! A slow link needs few calls in flight, and a slow disk needs many. So the window estimates the time that a call takes
+//! alone, and treats only the rest as a queue that the client has caused.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::clock::Moment;
+
+const MIN_LIMIT: usize = 32;
+const INITIAL_LIMIT: usize = 256;
+const MAX_LIMIT: usize = 4_096;
+
+/// The calls of each class that keep trying during an outage.
+const PROBES: usize = 4;
+
+/// A connection has 4,096 streams, and each parked call occupies one.
+const MAX_PARKED: usize = 4_000;
+
+/// The window grows while its calls delay each other by less than the first time, and shrinks above the second.
+const SHORT_QUEUE: Duration = Duration::from_millis(250);
+const LONG_QUEUE: Duration = Duration::from_secs(1);
+
+/// The kinds of background calls, the most urgent first. A call never waits for a less urgent one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    Renewal,
+    Release,
+    Request,
+    /// A request that the node may queue.
+    Waiter,
+}
+
+/// Identifies a call. Within a class, the earliest `due` goes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CallId {
+    pub(super) class: Class,
+    due: Moment,
+    number: u64,
+}
+
+/// The calls of one class. Each is in one of the sets, unless it is parked.
+#[derive(Debug, Default)]
+struct Calls {
+    queued: BTreeSet<CallId>,
+    in_flight: BTreeSet<CallId>,
+    /// During an outage: those of the calls in flight that were admitted since it began.
+    probes: Option<BTreeSet<CallId>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Window {
+    limit: usize,
+    classes: [Calls; 4],
+    /// The waiters that are assumed to be in a node's queue.
+    parked: BTreeSet<CallId>,
+    first_sent: BTreeMap<CallId, Instant>,
+    /// The estimated time of a call that waits for no other.
+    base_latency: Duration,
+    last_response: Option<Instant>,
+    last_shrink: Option<Instant>,
+    next_number: u64,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Window {
+            limit: INITIAL_LIMIT,
+            classes: Default::default(),
+            parked: BTreeSet::new(),
+            first_sent: BTreeMap::new(),
+            base_latency: Duration::ZERO,
+            last_response: None,
+            last_shrink: None,
+            next_number: 0,
+        }
+    }
+}
+
+impl Window {
+    /// Queues a new call.
+    pub(super) fn add(&mut self, class: Class, due: Moment) -> CallId {
+        let call = CallId { class, due, number: self.next_number };
+        self.next_number += 1;
+        self.classes[class as usize].queued.insert(call);
+        call
+    }
+
+    pub(super) fn is_queued(&self, call: CallId) -> bool {
+        self.classes[call.class as usize].queued.contains(&call)
+    }
+
+    /// Returns the next call that may send. After each change, call this until it returns `None`.
+    pub(super) fn admit(&mut self, now: Instant) -> Option<CallId> {
+        let mut first_of_each_class = self.classes.iter().filter_map(|calls| calls.queued.first());
+        let call = *first_of_each_class.find(|call| self.has_room(call.class))?;
+
+        let calls = &mut self.classes[call.class as usize];
+        calls.queued.remove(&call);
+        calls.in_flight.insert(call);
+        if let Some(probes) = &mut calls.probes {
+            probes.insert(call);
+        }
+        self.first_sent.entry(call).or_insert(now);
+        Some(call)
+    }
+
+    fn has_room(&self, class: Class) -> bool {
+        let own = &self.classes[class as usize];
+        if class == Class::Waiter && self.parked.len() + own.in_flight.len() >= MAX_PARKED {
+            return false;
+        }
+        if let Some(probes) = &own.probes {
+            return probes.len() < PROBES;
+        }
+
+        let at_least_as_urgent = &self.classes[..=class as usize];
+        at_least_as_urgent.iter().map(|calls| calls.in_flight.len()).sum::<usize>() < self.limit
+    }
+
+    /// Records that the cluster has decided this call.
+    pub(super) fn answered(&mut self, call: CallId, now: Instant) {
+        self.classes.iter_mut().for_each(|calls| calls.probes = None);
+        let Some(sent) = self.timed_from(call) else { return };
+
+        // While no response arrived at all, the call was not waiting for the others.
+        let latency = now - sent;
+        let silence = self.last_response.replace(now).map_or(latency, |last| now - last);
+        self.base_latency = self.base_latency.max(silence).min(latency);
+
+        // A call may also wait for the sync before its own.
+        let queue_time = latency.saturating_sub(2 * self.base_latency);
+        let has_backlog = self.classes.iter().any(|calls| !calls.queued.is_empty());
+        if queue_time > LONG_QUEUE {
+            self.shrink(sent, now);
+        } else if queue_time < SHORT_QUEUE && has_backlog {
+            self.limit = MAX_LIMIT.min(self.limit + 1);
+        }
+    }
+
+    /// Records a timeout or a transient error. The call stays in flight, so that its retry delay slows the others too.
+    pub(super) fn failed(&mut self, call: CallId, now: Instant) {
+        if let Some(sent) = self.timed_from(call) {
+            // If commits take longer than an attempt, every call has a timeout before it succeeds.
+            if now - sent < 3 * self.base_latency {
+                return;
+            }
+            if self.classes[call.class as usize].probes.is_none() {
+                self.shrink(sent, now);
+            }
+        }
+        self.classes[call.class as usize].probes.get_or_insert_default();
+    }
+
+    /// Queues a call for its next attempt.
+    pub(super) fn requeue(&mut self, call: CallId) {
+        self.free_slot(call);
+        self.classes[call.class as usize].queued.insert(call);
+    }
+
+    /// Frees the slot of a waiter that has not been rejected. A node does not confirm that it has queued a call.
+    pub(super) fn park(&mut self, call: CallId) {
+        self.free_slot(call);
+        self.parked.insert(call);
+        self.classes[call.class as usize].probes = None;
+    }
+
+    /// Forgets a call that has ended or was cancelled.
+    pub(super) fn remove(&mut self, call: CallId) {
+        self.free_slot(call);
+        self.classes[call.class as usize].queued.remove(&call);
+        self.first_sent.remove(&call);
+    }
+
+    fn free_slot(&mut self, call: CallId) {
+        let calls = &mut self.classes[call.class as usize];
+        calls.in_flight.remove(&call);
+        if let Some(probes) = &mut calls.probes {
+            probes.remove(&call);
+        }
+        self.parked.remove(&call);
+    }
+
+    /// When the call was first sent. `None` for a waiter, whose time says nothing about the link or the cluster.
+    fn timed_from(&self, call: CallId) -> Option<Instant> {
+        self.first_sent.get(&call).copied().filter(|_| call.class != Class::Waiter)
+    }
+
+    /// Halves the limit, once for all calls that were in flight together.
+    fn shrink(&mut self, sent: Instant, now: Instant) {
+        if self.last_shrink.is_none_or(|last| sent > last) {
+            self.limit = MIN_LIMIT.max(self.limit / 2);
+            self.last_shrink = Some(now);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+use std::collections::VecDeque;
+
+use super::*;
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+fn add(window: &mut Window, class: Class, count: usize) -> Vec<CallId> {
+    (0..count).map(|_| window.add(class, Moment::from_nanos(1))).collect()
+}
+
+fn admit_all(window: &mut Window, now: Instant) -> Vec<CallId> {
+    std::iter::from_fn(|| window.admit(now)).collect()
+}
+
+/// Sends renewals over a link that takes `each` for one of them, to a cluster that responds after `latency`. Returns
+/// the time of the last response.
+fn serve(window: &mut Window, mut now: Instant, count: usize, each: Duration, latency: Duration) -> Instant {
+    add(window, Class::Renewal, count);
+    let mut link_free_at = now;
+    let mut responses = VecDeque::new();
+    loop {
+        for call in admit_all(window, now) {
+            link_free_at = link_free_at.max(now) + each;
+            responses.push_back((link_free_at + latency, call));
+        }
+
+        let Some((arrival, call)) = responses.pop_front() else { return now };
+        now = arrival;
+        window.answered(call, now);
+        window.remove(call);
+    }
+}
+
+#[test]
+fn renewals_go_first_in_the_order_of_their_expiry() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    add(&mut window, Class::Request, 1_000);
+    let requests = admit_all(&mut window, now);
+    assert_eq!(requests.len(), INITIAL_LIMIT);
+
+    let later = window.add(Class::Renewal, Moment::from_nanos(9));
+    let earlier = window.add(Class::Renewal, Moment::from_nanos(8));
+    window.remove(requests[0]);
+    assert_eq!(admit_all(&mut window, now), [earlier, later]);
+}
+
+#[test]
+fn waiters_block_no_other_call_and_leave_streams_for_them() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    add(&mut window, Class::Waiter, 10_000);
+    while let Some(waiter) = window.admit(now) {
+        window.park(waiter);
+    }
+    assert_eq!(window.parked.len(), MAX_PARKED);
+
+    let requests = add(&mut window, Class::Request, INITIAL_LIMIT);
+    assert_eq!(admit_all(&mut window, now), requests);
+}
+
+#[test]
+fn only_the_probes_retry_until_a_response_arrives() {
+    for leases in [10, 10_000] {
+        let mut window = Window::default();
+        let mut now = Instant::now();
+        add(&mut window, Class::Renewal, leases);
+        let mut sent = admit_all(&mut window, now);
+        for _ in 0..20 {
+            now += ms(100);
+            for call in sent {
+                window.failed(call, now);
+                window.requeue(call);
+            }
+            sent = admit_all(&mut window, now);
+            assert_eq!(sent.len(), PROBES);
+        }
+        assert_eq!(window.limit, INITIAL_LIMIT / 2);
+
+        window.answered(sent[0], now);
+        assert_eq!(PROBES + admit_all(&mut window, now).len(), leases.min(window.limit));
+    }
+}
+
+#[test]
+fn a_slow_link_shrinks_the_window_but_stays_busy() {
+    let mut window = Window::default();
+    let start = serve(&mut window, Instant::now(), 20_000, Duration::ZERO, ms(5));
+    assert_eq!(window.limit, MAX_LIMIT);
+
+    let end = serve(&mut window, start, 20_000, ms(10), ms(5));
+    assert!(ms(10) * window.limit as u32 <= LONG_QUEUE, "{}", window.limit);
+    assert_eq!(end - start, ms(200_005));
+}
+
+#[test]
+fn slow_commits_grow_the_window_despite_their_timeouts() {
+    let mut window = Window::default();
+    let start = serve(&mut window, Instant::now(), 10, Duration::ZERO, ms(5));
+    let now = serve(&mut window, start, 10_000, Duration::ZERO, ms(1_500));
+    assert_eq!(window.limit, MAX_LIMIT);
+
+    add(&mut window, Class::Renewal, 100);
+    for call in admit_all(&mut window, now) {
+        window.failed(call, now + ms(1_000));
+        window.requeue(call);
+    }
+    assert_eq!(admit_all(&mut window, now + ms(1_000)).len(), 100);
+    assert_eq!(window.limit, MAX_LIMIT);
+}
+
+#[test]
+fn cancelled_calls_leave_nothing_behind() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    let calls = add(&mut window, Class::Waiter, 1_000);
+    admit_all(&mut window, now);
+    window.park(calls[0]);
+    window.failed(calls[1], now);
+    admit_all(&mut window, now);
+
+    calls.into_iter().for_each(|call| window.remove(call));
+    assert!(window.parked.is_empty() && window.first_sent.is_empty());
+    let next = add(&mut window, Class::Waiter, PROBES);
+    assert_eq!(admit_all(&mut window, now), next);
+}
