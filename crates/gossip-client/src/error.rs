@@ -16,6 +16,8 @@ pub const UNREACHABLE: &str = "UNREACHABLE";
 pub const DEADLINE: &str = "DEADLINE";
 /// The connection broke, or the response did not come from gossip-rs.
 pub const TRANSPORT: &str = "TRANSPORT";
+/// The guard had already lost the lease, so no request was sent.
+pub const LEASE_LOST: &str = "LEASE_LOST";
 
 /// A failed call.
 ///

@@ -17,7 +17,7 @@ pub enum Lost {
     Unconfirmed,
     /// The service rejected the lease: it expired, another worker holds the shard, or the shard or its run has ended.
     Refused(Error),
-    /// This guard released the lease or ended the shard.
+    /// This guard released the lease or ended the shard, or another guard has replaced it.
     Finished,
 }
 

@@ -9,17 +9,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use super::belief::{LeaseValidity, Lost};
 use super::exit::{self, Releasing};
 use super::keeper::{Timing, keep, next_renewal};
+use super::ownership::{Ownership, Registration};
 use super::request::{NoGuard, Request, Source};
 use crate::client::Client;
 use crate::clock::{Moment, RuntimeClock, without_margin};
 use crate::endpoints::Pool;
-use crate::error::{Error, TRANSPORT};
+use crate::error::{Error, LEASE_LOST, TRANSPORT};
 use crate::flow::Class;
 use crate::opid::OpId;
 use crate::options::Options;
@@ -43,6 +44,7 @@ const FIRST_RENEWALS: usize = 3;
 #[derive(Debug)]
 pub(super) struct Owner {
     pub(super) release_op: OpId,
+    pub(super) ownership: Arc<Ownership>,
     pool: Arc<Pool>,
     /// The caller's runtime.
     runtime: Handle,
@@ -84,6 +86,7 @@ impl Owner {
             Source::Granted(grant) => Some(grant.lease.clone()),
             _ => None,
         };
+        let (ownership, is_replaced) = Ownership::new();
         let task = Task {
             client: client.with_options(client.options().clone().clock(clock)),
             timing: request.options.timing(request.first),
@@ -92,11 +95,13 @@ impl Owner {
             release_op,
             open_attempts: Arc::default(),
             lease,
+            ownership: ownership.clone(),
+            registration: None,
         };
         let (release, released) = oneshot::channel();
         let pool = client.pool().clone();
-        pool.move_to_background().unwrap_or(&runtime).spawn(task.run(reply, released));
-        Owner { release_op, pool, runtime, release: Mutex::new(Some(release)) }
+        pool.move_to_background().unwrap_or(&runtime).spawn(task.run(reply, released, is_replaced));
+        Owner { release_op, ownership, pool, runtime, release: Mutex::new(Some(release)) }
     }
 
     /// Has the task release the lease now.
@@ -146,10 +151,29 @@ struct Task {
     /// The number of the request's attempts that may have taken effect.
     open_attempts: Arc<AtomicUsize>,
     lease: Option<LeaseRef>,
+    ownership: Arc<Ownership>,
+    registration: Option<Registration>,
 }
 
 impl Task {
-    async fn run(mut self, reply: oneshot::Sender<Reply>, released: oneshot::Receiver<Release>) {
+    async fn run(
+        mut self,
+        reply: oneshot::Sender<Reply>,
+        released: oneshot::Receiver<Release>,
+        mut is_replaced: watch::Receiver<bool>,
+    ) {
+        if let Source::Granted(grant) = &self.request.source {
+            let registration = self.ownership.register(&self.client, &self.request.run, grant);
+            self.registration.insert(registration).replace_earlier_owners().await;
+        }
+        tokio::select! {
+            biased;
+            _ = is_replaced.changed() => {}
+            () = self.hold_and_release(reply, released) => {}
+        }
+    }
+
+    async fn hold_and_release(&mut self, reply: oneshot::Sender<Reply>, released: oneshot::Receiver<Release>) {
         let hold = async {
             self.hold(reply).await;
             // Work may still be running under a lost lease, so only the caller can start the release.
@@ -196,9 +220,16 @@ impl Task {
     }
 
     async fn obtain(&mut self) -> Result<Held, NoGuard> {
+        if self.ownership.may_be_released() {
+            return Err(NoGuard::NotRenewed(Error::own(LEASE_LOST, true, "an earlier guard has released this lease")));
+        }
+
         let grant = self.send_request().await.map_err(NoGuard::NotGranted)?;
         self.lease = Some(grant.lease.clone());
+        self.registration.get_or_insert_with(|| self.ownership.register(&self.client, &self.request.run, &grant));
         let belief = Arc::new(LeaseValidity::new(self.client.options().clock.clone(), grant.believed_until));
+        self.ownership.belief.get_or_init(|| belief.clone());
+
         match self.renew_if_late(&grant.lease, &belief).await {
             Ok(()) => {}
             Err(error) if error.is_lease_lost() => belief.lose(Lost::Refused(error)),
@@ -220,11 +251,13 @@ impl Task {
         }
     }
 
-    /// A lease is timed from its request, so little or nothing may be left of it after queueing.
+    /// A lease is timed from its request, so little or nothing may be left of it after queueing. A lease
+    /// that the caller supplies may have been released since its grant.
     async fn renew_if_late(&self, lease: &LeaseRef, belief: &LeaseValidity) -> Result<(), Error> {
         let Request { ref run, first, .. } = self.request;
         let remaining = || belief.until().since(belief.now());
-        if remaining() >= self.timing.notice.max(first * 2 / 3) {
+        let is_recent = remaining() >= self.timing.notice.max(first * 2 / 3);
+        if is_recent && !matches!(self.request.source, Source::Granted(_)) {
             return Ok(());
         }
 
@@ -246,6 +279,8 @@ impl Task {
         while self.client.now() < not_before {
             sleep(not_before.since(self.client.now()).min(RETRY_DELAY)).await;
         }
+
+        let client = client.counting_open_attempts(self.ownership.open_releases.clone());
         let _ = self.until_answered(|| client.release(self.release_op, &self.request.run, &lease)).await;
     }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{LEASE_LOST, LeaseGuard};
-use crate::error::Error;
+use super::LeaseGuard;
+use crate::error::{Error, LEASE_LOST};
 use crate::types::{Consistency, ShardStatus};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);

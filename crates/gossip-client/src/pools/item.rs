@@ -9,8 +9,8 @@ use gossip_proto::v1;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::error::Error;
-use crate::guard::{LEASE_LOST, LeaseGuard, Lost, shortened_reason};
+use crate::error::{Error, LEASE_LOST};
+use crate::guard::{LeaseGuard, Lost, shortened_reason};
 use crate::reason::Reason;
 use crate::retry::Kind;
 use crate::types::Cursor;

@@ -209,3 +209,37 @@ fn many_clients_share_one_thread_and_one_wait_for_an_unresponsive_cluster() {
     drop(runtime);
     assert!(started.elapsed() < gossip_client::LAST_WAIT * CLIENTS / 2);
 }
+
+#[test]
+fn a_resumed_lease_is_not_released_by_its_earlier_guard() {
+    for is_lost in [false, true] {
+        let runtime = runtime();
+        let node = runtime.block_on(Node::start(vec![]));
+        let clock = Set::default();
+        let earlier = runtime.block_on(acquire(&client(&node, clock.clone())));
+        if is_lost {
+            clock.to(earlier.believed_until());
+        }
+
+        let other_client = client(&node, clock);
+        let resumed = runtime.block_on(LeaseGuard::keep(&other_client, "r", earlier.grant().clone(), OPTIONS)).unwrap();
+        assert!(earlier.check().is_err() && resumed.check().is_ok());
+        runtime.block_on(earlier.release()).unwrap();
+
+        resumed.leave_to_expire();
+        drop(runtime);
+        assert_eq!(node.methods(), ["acquire", "renew"]);
+    }
+}
+
+#[tokio::test]
+async fn a_lease_whose_release_may_still_arrive_is_not_resumed() {
+    let node = Node::start(vec![Reply::Good, Reply::Never]).await;
+    let client = client(&node, Set::default());
+    let grant = acquire(&client).await.grant().clone();
+    node.asked("release").await;
+
+    let error = LeaseGuard::keep(&client, "r", grant, OPTIONS).await.unwrap_err();
+    assert_eq!(error.reason, gossip_client::LEASE_LOST);
+    block_until(|| node.methods() == ["acquire", "release", "release"]);
+}
