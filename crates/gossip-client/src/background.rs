@@ -2,22 +2,24 @@
 
 use std::future::pending;
 use std::sync::{Mutex, PoisonError, mpsc};
-use std::thread;
+use std::{process, thread};
 
 use tokio::runtime::{Builder, Handle};
 
 /// The thread's runtime, which starts on first use. It is `None` in a simulation, and while the system refuses another
 /// thread. The caller's runtime is used then.
 pub(crate) fn runtime() -> Option<Handle> {
-    static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
+    /// It has the process id, because a forked child inherits the handle, but not the thread.
+    static RUNTIME: Mutex<Option<(u32, Handle)>> = Mutex::new(None);
     if cfg!(feature = "unstable-simulation") {
         return None;
     }
+
     let mut runtime = RUNTIME.lock().unwrap_or_else(PoisonError::into_inner);
-    if runtime.is_none() {
-        *runtime = start();
+    if runtime.as_ref().is_none_or(|(process, _)| *process != process::id()) {
+        *runtime = Some((process::id(), start()?));
     }
-    runtime.clone()
+    runtime.as_ref().map(|(_, handle)| handle.clone())
 }
 
 fn start() -> Option<Handle> {

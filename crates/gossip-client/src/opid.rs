@@ -1,7 +1,8 @@
 //! Idempotency keys.
 
-use std::fmt;
+use std::cell::Cell;
 use std::time::UNIX_EPOCH;
+use std::{fmt, process};
 
 use crate::clock::Moment;
 
@@ -18,7 +19,7 @@ pub struct OpId {
 impl OpId {
     /// Creates a random id, timestamped by the system clock. If the client has a custom clock, use [`crate::Client::op_id`].
     pub fn random() -> Self {
-        OpId::fresh(rand::random(), Moment::now())
+        OpId::fresh(random_bits(), Moment::now())
     }
 
     /// Creates an id from 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so increasing ids
@@ -26,7 +27,7 @@ impl OpId {
     pub(crate) fn rising(now: Moment) -> Self {
         // The time in units of 16 ms. It wraps every two years, which is harmless.
         let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / 16;
-        OpId::fresh(time << 96 | rand::random::<u128>() >> 32, now)
+        OpId::fresh(time << 96 | random_bits() >> 32, now)
     }
 
     /// Wraps your own id. It must not have been sent before `now`.
@@ -49,6 +50,18 @@ impl OpId {
     pub fn since(self) -> Moment {
         self.since
     }
+}
+
+/// A forked child inherits the thread's generator, and would repeat the ids of its parent and its siblings.
+fn random_bits() -> u128 {
+    thread_local! {
+        static SEEDED_IN: Cell<u32> = const { Cell::new(0) };
+    }
+    let process = process::id();
+    if SEEDED_IN.replace(process) != process {
+        rand::rng().reseed().expect("the system provides random bytes");
+    }
+    rand::random()
 }
 
 impl fmt::Display for OpId {
