@@ -8,6 +8,9 @@ use crate::clock::{Clock, SharedClock, SystemClock};
 /// The default drift margin. A holder treats its lease as shorter by this fraction, because clocks run at different rates.
 pub const DRIFT_MARGIN: f64 = 0.1;
 
+/// A suitable value for [`Client::with_stall_limit`](crate::Client::with_stall_limit): five minutes.
+pub const STALL_LIMIT: Duration = Duration::from_secs(5 * 60);
+
 /// A client's settings. The defaults suit a worker.
 #[derive(Clone, Debug)]
 pub struct Options {

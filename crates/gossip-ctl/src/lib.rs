@@ -33,7 +33,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
-use gossip_client::{Client, Consistency, Error, OpId, Options, Tls};
+use gossip_client::{Client, Consistency, Error, OpId, Options, STALL_LIMIT, Tls};
 use gossip_common::logs;
 
 use args::{Cli, Command, Global, JobCommand, QuotaCommand, RunCommand, ShardCommand};
@@ -84,17 +84,18 @@ fn client(global: &Global) -> Result<Client, Failure> {
     let Global { tls_ca, tls_cert, tls_key, token_file, .. } = global;
     let tls = Tls::given(tls_ca.clone(), tls_cert.clone(), tls_key.clone(), token_file.clone()).map_err(invalid)?;
     let options = Options { deadline: global.timeout, ..Options::tenant(&global.tenant) };
-    match &global.node {
+    let client = match &global.node {
         Some(node) => {
             // There is only one attempt, so it gets the whole timeout.
             let options = Options { attempt: global.timeout, ..options };
-            Ok(Client::lazy_tls(vec![node.clone()], options, tls).map_err(invalid)?.pinned(node))
+            Client::lazy_tls(vec![node.clone()], options, tls).map_err(invalid)?.pinned(node)
         }
         None => {
             let endpoints = global.endpoints.iter().filter(|endpoint| !endpoint.trim().is_empty());
-            Client::lazy_tls(endpoints.cloned().collect(), options, tls).map_err(invalid)
+            Client::lazy_tls(endpoints.cloned().collect(), options, tls).map_err(invalid)?
         }
-    }
+    };
+    Ok(client.with_stall_limit(STALL_LIMIT))
 }
 
 /// `has_timeout` says that `--timeout` was typed, which users may take for a limit on the whole command.

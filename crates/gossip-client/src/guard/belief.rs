@@ -49,6 +49,8 @@ impl std::error::Error for Lost {}
 pub(crate) struct LeaseValidity {
     clock: SharedClock,
     until: AtomicU64,
+    /// When the holder should run next. At first, it should collect its grant.
+    holder_due: AtomicU64,
     lost: watch::Sender<Option<Lost>>,
     /// The number of in-flight calls that end the lease if they succeed.
     ending: AtomicUsize,
@@ -62,6 +64,7 @@ impl LeaseValidity {
     pub(crate) fn new(clock: SharedClock, until: Moment) -> Self {
         let (lost, _) = watch::channel(None);
         LeaseValidity {
+            holder_due: AtomicU64::new(clock.now().as_nanos()),
             clock,
             until: AtomicU64::new(until.as_nanos()),
             lost,
@@ -77,6 +80,14 @@ impl LeaseValidity {
 
     pub(crate) fn until(&self) -> Moment {
         Moment::from_nanos(self.until.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn holder_due(&self) -> Moment {
+        Moment::from_nanos(self.holder_due.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn expect_holder_at(&self, due: Moment) {
+        self.holder_due.store(due.as_nanos(), Ordering::Relaxed);
     }
 
     /// Extends the time until which the holder relies on the lease, unless it is already lost. Never shortens that time.

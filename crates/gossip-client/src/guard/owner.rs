@@ -37,6 +37,9 @@ const CANCELLATION_TIME: Duration = Duration::from_millis(50);
 /// How long a release is retried. Without a limit, tasks for a cluster that no longer exists would accumulate.
 const LONGEST_RELEASE: Duration = Duration::from_secs(60 * 60);
 
+/// Without a stall limit, the client warns after a stall of this many lease durations.
+const STALLED_LEASES: u32 = 10;
+
 /// The most renewals before a guard is returned. Each may be answered too late to be of use.
 const FIRST_RENEWALS: usize = 3;
 
@@ -207,6 +210,7 @@ impl Task {
         let client = &client.with_times(deadline, attempt.min(self.timing.every / 2));
         let Request { ref run, first, options, .. } = self.request;
         let renew = |_| async {
+            self.check_holder(&belief)?;
             // The lease is timed from the op id, so that is created only when it can be sent.
             let client = client.admit_renewal(belief.until()).await;
             Ok(client.renew(client.op_id(), run, &lease, options.lease).await?.believed_until)
@@ -217,6 +221,18 @@ impl Task {
         let first_interval = if first < options.lease { self.timing.every.min(first / 3) } else { self.timing.every };
         let due = next_renewal(requested.min(client.now()), first_interval);
         keep(belief.clone(), self.timing, due, renew).await;
+    }
+
+    /// Warns if the holder has stalled, and fails beyond the client's limit.
+    fn check_holder(&self, belief: &LeaseValidity) -> Result<(), Error> {
+        let limit = self.client.stall_limit;
+        let stall = belief.holder_due()..belief.now();
+        if stall.end.since(stall.start) <= limit.unwrap_or(self.request.options.lease.saturating_mul(STALLED_LEASES)) {
+            return Ok(());
+        }
+
+        self.client.losses().warn_of_stall(stall, &self.request.run, limit.is_some());
+        if limit.is_some() { Err(Error::own(LEASE_LOST, true, "the holder has stalled")) } else { Ok(()) }
     }
 
     async fn obtain(&mut self) -> Result<Held, NoGuard> {

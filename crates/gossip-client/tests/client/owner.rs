@@ -1,11 +1,12 @@
 //! Tests of the task that owns a lease, against a scripted node.
 
 use std::future::pending;
-use std::sync::{Arc, Mutex};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use gossip_client::clock::{Clock, Moment};
+use gossip_client::clock::{Clock, Moment, SystemClock};
 use gossip_client::{Client, LeaseGuard, LeaseOptions, Lost, Options, Reason};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{self, Instant, sleep, timeout};
@@ -242,4 +243,52 @@ async fn a_lease_whose_release_may_still_arrive_is_not_resumed() {
     let error = LeaseGuard::keep(&client, "r", grant, OPTIONS).await.unwrap_err();
     assert_eq!(error.reason, gossip_client::LEASE_LOST);
     block_until(|| node.methods() == ["acquire", "release", "release"]);
+}
+
+/// Returns a client, and a receiver for its warnings.
+fn with_warnings(client: &Client) -> (Client, mpsc::Receiver<String>) {
+    let (sender, warnings) = mpsc::channel();
+    (client.on_warning(move |text| drop(sender.send(text.to_owned()))), warnings)
+}
+
+/// With a short notice, the background thread reads the clock often.
+const PROMPT: LeaseOptions = LeaseOptions { notice: Some(Duration::from_millis(10)), ..OPTIONS };
+
+#[test]
+fn a_stalled_holder_keeps_its_lease_until_its_limit_or_else_gets_a_warning() {
+    for (limit, renewals, expected) in [(Some(LEASE), 2, "no longer renewed"), (None, 30, "still renewed")] {
+        let runtime = runtime();
+        let node = runtime.block_on(Node::start(vec![]));
+        let clock = Set::default();
+        let (client, warnings) = with_warnings(&client(&node, clock.clone()));
+        let client = limit.map_or(client.clone(), |limit| client.with_stall_limit(limit));
+        let guard = runtime.block_on(LeaseGuard::acquire(&client, "r", "s", "w", PROMPT)).unwrap();
+
+        for _ in 0..renewals {
+            let before = guard.believed_until();
+            clock.to(clock.now().after(LEASE / 2));
+            block_until(|| guard.believed_until() > before);
+        }
+        clock.to(clock.now().after(LEASE / 2));
+        assert!(warnings.recv_timeout(LONG).unwrap().contains(expected));
+        assert!(warnings.recv_timeout(Duration::from_millis(100)).is_err());
+        assert!(limit.is_none() || node.seen().len() == 1 + renewals);
+    }
+}
+
+#[tokio::test]
+async fn the_stall_limit_applies_to_an_uncollected_grant_but_not_to_an_idle_holder() {
+    let node = Node::start(vec![]).await;
+    let (client, warnings) = with_warnings(&client(&node, SystemClock).with_stall_limit(Duration::from_secs(1)));
+    let options = LeaseOptions { every: Some(Duration::from_millis(50)), ..OPTIONS };
+    let idle = LeaseGuard::acquire(&client, "idle", "s", "w", options).await.unwrap();
+
+    node.then(Reply::Slow(Duration::from_millis(500)));
+    let mut uncollected = pin!(LeaseGuard::acquire(&client, "uncollected", "s", "w", options));
+    assert!(futures::poll!(&mut uncollected).is_pending());
+    let warning = tokio::task::spawn_blocking(move || warnings.recv_timeout(LONG)).await.unwrap().unwrap();
+    assert!(warning.contains("in uncollected"), "{warning}");
+
+    let before = idle.believed_until();
+    block_until(|| idle.believed_until() > before);
 }

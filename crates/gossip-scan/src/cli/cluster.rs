@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use clap::Args;
-use gossip_client::{Client, Options, Tls};
+use gossip_client::{Client, Options, STALL_LIMIT, Tls};
 use indicatif::HumanBytes;
 use std::io::{BufWriter, Write};
 use std::num::NonZero;
@@ -53,7 +53,7 @@ impl ClusterArgs {
         let connected = Client::connect_tls(self.cluster.clone(), Options::tenant(&self.tenant), Tls::from_env()?);
         let client = runtime.block_on(connected);
         let client = client.with_context(|| format!("--cluster {}", self.cluster.join(",")))?;
-        Ok((runtime, client))
+        Ok((runtime, client.with_stall_limit(STALL_LIMIT)))
     }
 
     /// The command line of another subcommand for the same scan.
