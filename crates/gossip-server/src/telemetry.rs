@@ -163,7 +163,7 @@ fn describe() {
         ("gossip_quota_ratio", "The used part of each quota. For a tenant's quota, the largest of any tenant."),
         ("gossip_unowned_items", "Items of pools without a live lease."),
         ("gossip_paused_items", "Unowned items of paused pools."),
-        ("gossip_failing_items", "Items of pools whose owner reports that the work fails."),
+        ("gossip_failing_items", "Items of pools whose owner reports that the work fails, or is no longer a member."),
         ("gossip_leases", "Unexpired leases, as of the last applied log entry."),
         ("gossip_oldest_cursor_seconds", "The longest time since a leased shard's cursor moved."),
         ("gossip_level", "The cluster's level: the version of its stored formats and rules."),

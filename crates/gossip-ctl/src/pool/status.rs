@@ -1,5 +1,7 @@
 //! `run progress` and `run failed` for a pool: its workers, and its unowned and failing items.
 
+use std::collections::HashSet;
+
 use gossip_client::{Client, Consistency, PoolMember, RunInfo, RunStatus, ShardInfo};
 use gossip_common::format::{count, number};
 use serde_json::{Value, json};
@@ -39,8 +41,15 @@ async fn problems(client: &Client, run: &RunInfo, consistency: Consistency) -> R
     }
     let shards = super::shards(client, &run.run, consistency).await?;
     let clock = crate::call::clock(client, &shards).await;
-    let problems = shards.value.into_iter().filter_map(|shard| {
+    // A worker joins before it claims, so the members are read after the leases.
+    let pool = client.get_pool(&run.run, consistency).await?.value;
+    let members: HashSet<&String> = pool.members.iter().map(|member| &member.worker).collect();
+
+    let problems = shards.value.into_iter().filter_map(|mut shard| {
         let owner = shard.lease.as_ref().filter(|lease| clock < lease.deadline_ms).map(|lease| lease.worker.clone());
+        if shard.reason.is_empty() && owner.as_ref().is_some_and(|owner| !members.contains(owner)) {
+            shard.reason = "its holder is no longer a member".into();
+        }
         (owner.is_none() || !shard.reason.is_empty()).then_some(Problem { shard, owner })
     });
     let mut problems: Vec<_> = problems.collect();

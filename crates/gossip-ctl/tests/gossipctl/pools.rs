@@ -204,3 +204,12 @@ fn a_low_soft_limit_on_files_binds_only_the_commands() {
     until("all items run", || fixture.file("limits") == "32\n".repeat(20));
     stop(worker);
 }
+
+#[test]
+fn an_item_whose_holder_is_not_a_member_is_failing() {
+    let fixture = pool("a\n");
+    fixture.node.json("claim r --worker hung --lease 10m");
+
+    assert_eq!(fixture.node.json("run progress r")["items"], json!({ "total": 1, "unowned": 0, "failing": 1 }));
+    assert!(fixture.node.ctl("run failed r").out.contains("no longer a member"));
+}

@@ -25,7 +25,7 @@ impl PoolTotals {
     pub(super) fn of(pools: &[FrozenRun], now: Stamp) -> PoolTotals {
         let mut totals = PoolTotals::default();
         for report in pools.iter().map(|pool| RunReport::new(pool, now)) {
-            totals.failing += report.shards[Phase::Stuck];
+            totals.failing += report.failing;
             if report.is_paused() {
                 totals.paused += report.shards[Phase::Waiting];
             }

@@ -34,6 +34,8 @@ pub(super) struct RunReport {
     pub(super) workers: u64,
     /// The items of a pool whose live lease belongs to a worker that is no longer a member.
     abandoned: u64,
+    /// The items of a pool that are abandoned, or whose owner has reported a failure.
+    pub(super) failing: u64,
     /// Completed items or shards per second.
     pub(super) rate: Option<f64>,
 }
@@ -75,6 +77,7 @@ impl RunReport {
         let mut shards = Tally::default();
         let mut workers = HashSet::new();
         let mut abandoned = 0;
+        let mut failing = 0;
         for shard in run.leaves() {
             let phase = Phase::of(&shard, now);
             shards[phase] += 1;
@@ -82,6 +85,7 @@ impl RunReport {
                 workers.insert(worker);
                 let is_member = run.members.get(worker).is_some_and(|deadline| now < *deadline);
                 abandoned += u64::from(run.summary.pool && !is_member);
+                failing += u64::from(run.summary.pool && (phase == Phase::Stuck || !is_member));
             }
         }
         let job = Job::decode(&run.summary.metadata).ok().flatten();
@@ -100,6 +104,7 @@ impl RunReport {
             shards,
             workers: workers.len() as u64,
             abandoned,
+            failing,
             rate: None,
         }
     }

@@ -295,7 +295,7 @@ fn a_pool_in_which_nothing_runs_always_has_a_problem() {
     let lease = machine.acquire("a", HOUR_MS);
     assert_eq!(state(&machine), (vec![], 0, 0));
     machine.now = machine.now.after(5_000);
-    assert_eq!(state(&machine), (vec![Problem::Abandoned(1)], 0, 0));
+    assert_eq!(state(&machine), (vec![Problem::Abandoned(1)], 0, 1));
     machine.apply(Op::ReportItem { lease, reason: "exit code 1".into() });
     assert_eq!(state(&machine), (vec![Problem::Stuck(1), Problem::Abandoned(1)], 0, 1));
     machine.now = machine.now.after(HOUR_MS);
