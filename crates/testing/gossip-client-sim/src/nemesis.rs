@@ -12,7 +12,7 @@ use gossip_harness::recorder::Recorder;
 use gossip_harness::schedule::{Action, FaultTarget, SlowNodes, node_name};
 
 use crate::scenario::{Extra, START, Scenario};
-use crate::world::findings::{count, violation};
+use crate::world::findings::{Finding, count};
 use crate::world::hosts::WORKERS;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FIRST_PORT, Node};
@@ -164,8 +164,9 @@ impl<'a> Nemesis<'a> {
         if self.scenario.is_planned && chance(25) && !hit.iter().any(|node| is_paused(*node)) {
             self.begin(Fault::Kill, hit);
             hit.iter().for_each(|node| nodes::with(*node, Node::terminate));
-            if !wait_for(SHUTDOWN_TIMEOUT, || !hit.iter().any(|node| nodes::is_up(*node))).await {
-                violation(format!("node: one of {} ignored SIGTERM until {} ms", names(hit), now()));
+            wait_for(SHUTDOWN_TIMEOUT, || !hit.iter().any(|node| nodes::is_up(*node))).await;
+            for &node in hit.iter().filter(|node| nodes::is_up(**node)) {
+                Finding::new("node", "it ignores SIGTERM").on_node(node).report();
             }
         }
         hit.iter().copied().for_each(nodes::kill);

@@ -4,8 +4,9 @@ mod replicas;
 
 use std::rc::Rc;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use gossip_check::faults::HEAL;
+use gossip_check::guarantees::Invariant::{G1, S6};
 use gossip_check::history::Value;
 use gossip_check::judge::Validity;
 use gossip_client::{Client, Options};
@@ -19,7 +20,7 @@ use crate::load::shared::Shared;
 use crate::load::{limits, pool, stubs};
 use crate::nemesis::{Nemesis, members};
 use crate::scenario::{Extra, START};
-use crate::world::findings::{count, violation};
+use crate::world::findings::{count, ensure, violation};
 use crate::world::hosts::Host;
 use crate::world::time::{Millis, duration, sleep_until, wait_for};
 use crate::world::{nodes, sockets};
@@ -56,7 +57,7 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
         let result = contract.finish().await;
         count("runs of the contract load", result.is_some().into());
         if let Some(failed) = result.filter(|result| result.validity != Validity::True) {
-            violation(format!("contract: {}", failed.detail));
+            violation("contract", failed.detail);
         }
     }
     // A node that differs does not recover, and the difference is the more useful finding.
@@ -65,11 +66,11 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     }
     recovery?;
     let is_idle = || shared.busy_workers.get() == 0 && load.is_finished() && watcher.is_finished();
-    ensure!(wait_for(RECOVERY, is_idle).await, "S6: the clients did not finish");
+    ensure(wait_for(RECOVERY, is_idle).await, S6, || "the clients did not finish".into())?;
 
     check_rest().await?;
     let (_, duplicates) = watcher.await?.settle(duration(CONVERGENCE)).await;
-    duplicates.into_iter().for_each(|duplicate| violation(format!("G1: {duplicate}")));
+    duplicates.into_iter().for_each(|duplicate| violation(G1, duplicate));
     Ok(())
 }
 
@@ -110,8 +111,8 @@ async fn await_recovery(shared: &Shared, client: &Client) -> Result<()> {
     let are_ready = wait_for(RECOVERY, || nodes::all().all(nodes::is_ready)).await;
     let are_voters = are_ready && members::await_voters(client, RECOVERY).await;
     shared.recorder.nemesis(HEAL, Value::Nil, None);
-    ensure!(are_ready, "S6: a node is not ready after the faults");
-    ensure!(are_voters, "S6: after the faults, a node is not a voter at its address");
+    ensure(are_ready, S6, || "a node is not ready after the faults".into())?;
+    ensure(are_voters, S6, || "after the faults, a node is not a voter at its address".into())?;
     pool::await_recovery(shared).await;
     Ok(())
 }
@@ -134,6 +135,6 @@ async fn check_rest() -> Result<()> {
             break;
         }
     }
-    found.into_iter().for_each(|broken| violation(format!("quiet: {broken}")));
+    found.into_iter().for_each(|broken| violation("quiet", broken));
     Ok(())
 }

@@ -1,9 +1,12 @@
 //! The clients' calls and observations.
 
+use std::fmt::Debug;
+
 use gossip_check::service::{Answer, Request};
 use gossip_client::{Error, LeaseRef, LogPlace, Lost};
 use gossip_proto::errors::ErrorDetail;
 
+use crate::world::hosts::Host;
 use crate::world::time::Millis;
 
 /// The time limit of a call, including its retries.
@@ -28,6 +31,29 @@ pub(crate) struct Record {
     pub(crate) stub_writes: Vec<StubWrite>,
     pub(crate) stub_watches: Vec<StubWatch>,
 }
+
+/// An element of the record.
+pub(crate) trait Event: Debug {
+    fn start(&self) -> Millis;
+    fn host(&self) -> Host;
+}
+
+macro_rules! events {
+    ($host:path, $field:ident: $($name:ident),*) => {$(
+        impl Event for $name {
+            fn start(&self) -> Millis {
+                self.from
+            }
+
+            fn host(&self) -> Host {
+                $host(self.$field)
+            }
+        }
+    )*};
+}
+
+events!(Host::Worker, worker: Call, Hold, Watch, LockCall);
+events!(Host::Node, node: StubWrite, StubWatch);
 
 /// A mutation, with all the attempts that the client makes for it.
 #[derive(Debug)]

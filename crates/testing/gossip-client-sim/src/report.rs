@@ -1,6 +1,6 @@
 //! A seed's summary, its trace and its report.
 
-use std::fmt::Debug;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -13,9 +13,9 @@ use gossip_harness::schedule::node_name;
 use gossip_harness::store::Folder;
 use serde::{Deserialize, Serialize};
 
-use crate::record::Record;
+use crate::record::{Event, Record};
 use crate::run::Outcome;
-use crate::world::findings::Coverage;
+use crate::world::findings::{Coverage, Finding};
 use crate::world::hosts::WORKERS;
 use crate::world::time::{Millis, nanos};
 
@@ -44,13 +44,12 @@ pub(crate) struct Summary {
 impl Summary {
     pub(crate) fn of(outcome: &Outcome) -> Self {
         let verdict = &outcome.verdict;
-        let of_guarantees = verdict.violations().map(|(rule, violation)| format!("{rule}: {}", violation.message));
-        let failed = verdict.checkers.iter().filter(|checker| checker.validity == Validity::False);
-        let of_checkers = failed.map(|checker| format!("{}: {}", checker.name, checker.detail));
-        let mut violations: Vec<String> =
-            verdict.diagnostics.system.iter().cloned().chain(of_checkers).chain(of_guarantees).collect();
-        let mut rules = std::collections::BTreeSet::new();
-        violations.retain(|violation| rules.insert(violation.split(':').next().map(str::to_owned)));
+        let mut rules = BTreeSet::new();
+        let first_of_each = outcome.findings.iter().filter(|finding| rules.insert(finding.rule_name()));
+        let mut violations: Vec<String> = first_of_each.map(describe).collect();
+        if violations.is_empty() && verdict.validity == Validity::False {
+            violations.push("the history checker has failed the run; see the report".into());
+        }
         Summary { violations, unexplained: verdict.doubts(Doubt::Unexplained), coverage: outcome.coverage.clone() }
     }
 
@@ -71,10 +70,14 @@ impl Summary {
     }
 }
 
-/// Every fault, log line, log entry, call, guard and watch, in the order of their start.
+fn describe(finding: &Finding) -> String {
+    format!("{}: {:.LONGEST_LINE$}", finding.rule_name(), finding.to_string())
+}
+
+/// Every fault, log line, log entry, call, guard, watch and violation, in the order of their start.
 pub(crate) fn trace(outcome: &Outcome) -> String {
-    fn events<T: Debug>(items: &[T], start: fn(&T) -> Millis) -> impl Iterator<Item = (Millis, String)> {
-        items.iter().map(move |item| (start(item), format!("{item:?}")))
+    fn events(items: &[impl Event]) -> impl Iterator<Item = (Millis, String)> {
+        items.iter().map(|item| (item.start(), format!("{item:?}")))
     }
     let Outcome { seed, nodes, extra, evidence, traffic, .. } = outcome;
     let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches } = &evidence.record;
@@ -85,12 +88,13 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
     }
     lines.extend(outcome.logs.iter().map(|line| (line.at, format!("{} {}", node_name(line.node), line.text))));
     lines.extend(evidence.log.entries.iter().map(|(index, entry)| (entry.at, format!("{index}: {entry:?}"))));
-    lines.extend(events(calls, |call| call.from));
-    lines.extend(events(holds, |hold| hold.from));
-    lines.extend(events(watches, |watch| watch.from));
-    lines.extend(events(lock_calls, |call| call.from));
-    lines.extend(events(stub_writes, |write| write.from));
-    lines.extend(events(stub_watches, |watch| watch.from));
+    lines.extend(events(calls));
+    lines.extend(events(holds));
+    lines.extend(events(watches));
+    lines.extend(events(lock_calls));
+    lines.extend(events(stub_writes));
+    lines.extend(events(stub_watches));
+    lines.extend(outcome.findings.iter().map(|finding| (finding.time, format!("VIOLATION {}", describe(finding)))));
     lines.push((evidence.end, format!("the hash of all packets is {traffic:016x}")));
     lines.sort_by_key(|(at, _)| *at);
     lines.iter().map(|(at, line)| format!("{at:>6} {line:.LONGEST_LINE$}\n")).collect()

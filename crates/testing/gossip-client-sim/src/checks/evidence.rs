@@ -1,12 +1,11 @@
 //! The input of the checks, and the bounds that they share.
 
-use std::fmt::Debug;
-
 use gossip_core::coordination::answer::Grant;
 use gossip_core::coordination::{Answer, Op};
 use gossip_harness::contract;
 
-use crate::record::Record;
+use crate::record::{Event, Record};
+use crate::world::findings::{Checked, Finding};
 use crate::world::log::{Entry, Log};
 use crate::world::outages::Conditions;
 use crate::world::time::Millis;
@@ -17,9 +16,6 @@ pub(super) const PROMPT: Millis = 3_000;
 pub(super) const ROUND_TRIPS: Millis = 300;
 /// The timeout of one attempt.
 pub(super) const ATTEMPT: Millis = 1_000;
-
-/// The error starts with the name of the violated rule.
-pub(crate) type Checked = Result<(), String>;
 
 pub(crate) struct Evidence {
     pub(crate) record: Record,
@@ -50,13 +46,12 @@ impl Evidence {
     }
 }
 
-pub(super) fn ensure(holds: bool, what: impl FnOnce() -> String) -> Checked {
-    if holds { Ok(()) } else { Err(what()) }
-}
-
-/// Checks each item, and adds the first one that fails to its error.
-pub(super) fn for_each<T: Debug>(items: &[T], mut check: impl FnMut(&T) -> Checked) -> Checked {
-    items.iter().try_for_each(|item| check(item).map_err(|why| format!("{why}: {item:?}")))
+/// Checks each item, and adds the first one that fails to its finding.
+pub(super) fn for_each<T: Event>(items: &[T], mut check: impl FnMut(&T) -> Checked) -> Checked {
+    items.iter().try_for_each(|item| {
+        let describe = |finding: Finding| Finding { message: format!("{}: {item:?}", finding.message), ..finding };
+        check(item).map_err(|finding| describe(finding).at(item.start(), item.host()))
+    })
 }
 
 /// When the lease from this grant or renewal expires, unless it is renewed or the leader changes.

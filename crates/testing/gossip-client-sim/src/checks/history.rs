@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gossip_check::guarantees::Invariant::S5;
 use gossip_check::history::{self, Op as Line, OpType, Process, Value};
 use gossip_check::service::Request;
 use gossip_core::coordination::{Answer, Command, Op};
@@ -9,7 +10,9 @@ use gossip_sim::convert;
 
 use super::evidence::Evidence;
 use crate::record::{Call, CallEnd, Hold, RECORDED_TENANT};
-use crate::world::findings::violation;
+use crate::world::findings::Finding;
+use crate::world::hosts::Host;
+use crate::world::nodes;
 use crate::world::time::{Millis, nanos};
 
 fn number(number: u64) -> Value {
@@ -42,7 +45,8 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
             continue;
         }
         if !is_of_guard(&attempts.command) {
-            violation(format!("S5: no worker used the op id of {:?}", attempts.command));
+            let finding = Finding::new(S5, format!("no worker used the op id of {:?}", attempts.command));
+            Finding { time: attempts.received[0], ..finding }.report();
         }
         builder.invoke(attempts.received[0], *op_id, &convert::request(&attempts.command), 0);
     }
@@ -51,6 +55,13 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
     builder.lines.sort_by_key(|line| line.time);
     history::number(&mut builder.lines);
     builder.lines
+}
+
+/// The node or worker that the last of these operations names.
+pub(super) fn host_of(lines: &[Line], indexes: &[u64]) -> Option<Host> {
+    let value = &lines.get(*indexes.last()? as usize)?.value;
+    let name = value.get("node").or(value.get("worker"))?.as_str()?;
+    nodes::all().map(Host::Node).chain(Host::clients()).find(|host| name.starts_with(&host.name()))
 }
 
 /// A history cannot show the nodes' free space, so it omits these refusals. `limits::check_disks` checks them.

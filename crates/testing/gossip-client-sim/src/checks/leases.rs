@@ -1,12 +1,13 @@
 //! Checks the leases that the client library manages: those of guards, locks and pools.
 
+use gossip_check::guarantees::Invariant::S1;
 use gossip_client::{LeaseRef, Lost};
 use gossip_core::coordination::{Answer, Op};
 
-use super::evidence::{ATTEMPT, Checked, Evidence, PROMPT, ROUND_TRIPS, ensure, expiry, for_each};
+use super::evidence::{ATTEMPT, Evidence, PROMPT, ROUND_TRIPS, expiry, for_each};
 use crate::record::{Hold, HoldEnd, guard_name};
-use crate::world::findings::count;
-use crate::world::hosts::WORKERS;
+use crate::world::findings::{Checked, count, ensure};
+use crate::world::hosts::{Host, WORKERS};
 use crate::world::log::{Entry, Log};
 use crate::world::time::{Millis, TICK};
 
@@ -37,8 +38,8 @@ fn check_reliance(hold: &Hold, entries: &[&Entry]) -> Checked {
     let expiry = effects().filter(|entry| entry.at <= hold.to).filter_map(expiry).max().unwrap_or(0);
     let release = effects().find(|entry| matches!(entry.command.op, Op::Release { .. })).map(|entry| entry.at);
     let end = release.map_or(expiry, |release| release.min(expiry));
-    ensure(hold.from < hold.believed_until, || "guard: it was returned after its lease had ended".into())?;
-    ensure(hold.to <= end, || format!("S1: the shard may be free from {end} ms"))
+    ensure(hold.from < hold.believed_until, "guard", || "it was returned after its lease had ended".into())?;
+    ensure(hold.to <= end, S1, || format!("the shard may be free from {end} ms"))
 }
 
 fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, conditions, end, .. }: &Evidence) -> Checked {
@@ -47,27 +48,27 @@ fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, conditions, end,
     let renewals = || writes().filter(|entry| matches!(entry.command.op, Op::Renew { .. }));
     if let Some(rejected) = renewals().find(|entry| entry.outcome.is_err()) {
         let served = outages.longest_service(rejected.at, hold.to);
-        ensure(served <= ATTEMPT + ROUND_TRIPS, || format!("guard: it ignored a rejection at {} ms", rejected.at))?;
+        ensure(served <= ATTEMPT + ROUND_TRIPS, "guard", || format!("it ignored a rejection at {} ms", rejected.at))?;
     }
     // The notice is a tenth of the lease. Half of it allows for late timers.
     let warning = hold.believed_until.saturating_sub(hold.length / 20).max(hold.from + TICK);
-    ensure(hold.to <= warning, || format!("guard: it had not warned its holder by {warning} ms"))?;
+    ensure(hold.to <= warning, "guard", || format!("it had not warned its holder by {warning} ms"))?;
     match hold.end {
         HoldEnd::Lost(Lost::Unconfirmed | Lost::Finished) => {
             let outage = outages.span(hold.to.saturating_sub(hold.length), hold.to);
             let is_excused = outage + ROUND_TRIPS > hold.length * 45 / 100;
-            ensure(is_excused, || format!("guard: it lost its lease in an outage of only {outage} ms"))
+            ensure(is_excused, "guard", || format!("it lost its lease in an outage of only {outage} ms"))
         }
         HoldEnd::Lost(Lost::Refused(_)) => {
             let is_rejected = writes().any(|entry| entry.outcome.is_err() && entry.at <= hold.to);
-            ensure(is_rejected, || "guard: it reports a rejection that never happened".into())
+            ensure(is_rejected, "guard", || "it reports a rejection that never happened".into())
         }
         HoldEnd::GivenUp if hold.to + PROMPT <= *end && outages.is_clear_before(hold.to + PROMPT, PROMPT) => {
             let is_released = writes().any(|entry| matches!(entry.command.op, Op::Release { .. }));
-            ensure(is_released, || "guard: it did not release its lease".into())?;
+            ensure(is_released, "guard", || "it did not release its lease".into())?;
             let is_renewed =
                 renewals().any(|entry| log.attempts[&entry.command.op_id.0].received[0] > hold.to + PROMPT);
-            ensure(!is_renewed, || "guard: it renews a lease that was given up".into())
+            ensure(!is_renewed, "guard", || "it renews a lease that was given up".into())
         }
         HoldEnd::GivenUp | HoldEnd::Completed | HoldEnd::LeftToExpire(_) => Ok(()),
     }
@@ -89,11 +90,10 @@ pub(super) fn check_orphans(evidence: &Evidence) -> Checked {
         let after = hold.filter(|hold| !matches!(hold.end, HoldEnd::LeftToExpire(_))).map(|hold| hold.to..end);
         for period in [before].into_iter().chain(after) {
             let served = evidence.conditions.service[worker].longest_service(period.start, period.end);
-            ensure(served <= PROMPT, || {
-                format!(
-                    "orphan: a lease had no holder in {period:?}, although the cluster served for {served} ms: {lease:?}"
-                )
-            })?;
+            ensure(served <= PROMPT, "orphan", || {
+                format!("a lease had no holder in {period:?}, although the cluster served for {served} ms: {lease:?}")
+            })
+            .map_err(|finding| finding.at(period.start, Host::Worker(worker)))?;
         }
     }
     Ok(())

@@ -2,9 +2,10 @@
 
 use gossip_core::coordination::{Op, Rejection};
 
-use super::evidence::{Checked, Evidence, ensure};
+use super::evidence::Evidence;
 use crate::record::FLOODING_TENANT;
 use crate::scenario::SMALL_BUDGET;
+use crate::world::findings::{Checked, ensure};
 use crate::world::log::Entry;
 use crate::world::time::Millis;
 
@@ -14,16 +15,18 @@ const NOTICE: Millis = 6_500;
 /// New data is accepted if a majority has space for it, and refused if no node has.
 pub(super) fn check_disks(evidence: &Evidence) -> Checked {
     let conditions = &evidence.conditions;
-    for Entry { at, command, outcome, took_effect, .. } in evidence.own_entries() {
+    for Entry { at, by, command, outcome, took_effect, .. } in evidence.own_entries() {
         if let Err(refusal @ Rejection::LimitExceeded { .. }) = outcome {
-            ensure(!conditions.ample_space.is_clear_before(*at, NOTICE), || {
-                format!("disk: a majority had space, but a {} was refused at {at} ms: {refusal}", command.op.name())
-            })?;
+            ensure(!conditions.ample_space.is_clear_before(*at, NOTICE), "disk", || {
+                format!("a majority had space, but a {} was refused: {refusal}", command.op.name())
+            })
+            .map_err(|finding| finding.at(*at, *by))?;
         }
         if *took_effect && matches!(command.op, Op::CreateRun { .. }) {
-            ensure(!conditions.no_space.is_clear_before(*at, NOTICE), || {
-                format!("disk: no node had space, but a run was created at {at} ms")
-            })?;
+            ensure(!conditions.no_space.is_clear_before(*at, NOTICE), "disk", || {
+                "no node had space, but a run was created".into()
+            })
+            .map_err(|finding| finding.at(*at, *by))?;
         }
     }
     Ok(())
@@ -35,8 +38,9 @@ pub(super) fn check_memory(evidence: &Evidence) -> Checked {
         evidence.own_entries().filter(|entry| entry.command.tenant.as_str() == FLOODING_TENANT).collect();
     flood.chunk_by(|a, b| a.stamp == b.stamp).try_for_each(|entries| {
         let bytes: usize = entries.iter().map(|entry| entry.command.size()).sum();
-        ensure(bytes <= SMALL_BUDGET as usize, || {
-            format!("memory: the leader held {bytes} bytes of one tenant's requests at {} ms", entries[0].at)
+        ensure(bytes <= SMALL_BUDGET as usize, "memory", || {
+            format!("the leader held {bytes} bytes of one tenant's requests")
         })
+        .map_err(|finding| finding.at(entries[0].at, entries[0].by))
     })
 }

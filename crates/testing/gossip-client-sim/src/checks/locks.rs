@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use gossip_client::Reason;
 
-use super::evidence::{Checked, Evidence, PROMPT, ROUND_TRIPS, ensure, for_each};
+use super::evidence::{Evidence, PROMPT, ROUND_TRIPS, for_each};
 use crate::record::HoldEnd;
-use crate::world::findings::count;
+use crate::world::findings::{Checked, count, ensure};
 use crate::world::time::Millis;
 
 /// A call waits through outages. `limits::check_disks` decides whether a refusal of a new lock was right.
 pub(super) fn check_errors(evidence: &Evidence) -> Checked {
     for_each(&evidence.record.lock_calls, |call| {
         let is_allowed = call.error.as_ref().is_none_or(|error| error.kind() == Reason::LimitExceeded);
-        ensure(is_allowed, || "lock: the call stopped waiting".into())
+        ensure(is_allowed, "lock", || "the call stopped waiting".into())
     })
 }
 
@@ -35,8 +35,8 @@ pub(super) fn check_order(evidence: &Evidence) -> Checked {
             let is_queued = conditions.service[earlier.worker].is_clear_before(decided, PROMPT)
                 && conditions.timely[earlier.worker].is_clear_before(decided, decided - earlier.from);
             count("pairs of lock waiters compared", is_queued.into());
-            ensure(!is_queued || decided == waited_until, || {
-                format!("lock: {} came at {} ms, and overtook a waiter at {decided} ms", later.holder, later.from)
+            ensure(!is_queued || decided == waited_until, "lock", || {
+                format!("{} came at {} ms, and overtook a waiter at {decided} ms", later.holder, later.from)
             })?;
         }
         Ok(())
@@ -52,6 +52,6 @@ pub(super) fn check_minimum_holds(evidence: &Evidence) -> Checked {
         let mut grants = of_lock.skip_while(|grant| grant.fence.0 != hold.lease.fence);
         let Some((own, next)) = grants.next().zip(grants.next()) else { return Ok(()) };
         let held = next.granted.since(own.granted);
-        ensure(held >= first, || format!("lock: it was granted again after only {held} ms"))
+        ensure(held >= first, "lock", || format!("it was granted again after only {held} ms"))
     })
 }

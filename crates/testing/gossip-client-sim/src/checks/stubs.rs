@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::evidence::{ATTEMPT, Checked, Evidence, PROMPT, ROUND_TRIPS, ensure, for_each};
+use gossip_check::guarantees::Invariant::{A3, S8};
+
+use super::evidence::{ATTEMPT, Evidence, PROMPT, ROUND_TRIPS, for_each};
+use crate::world::findings::{Checked, ensure};
 
 /// A node that serves also forwards promptly, and its response agrees with the log.
 pub(super) fn check_writes(evidence: &Evidence) -> Checked {
@@ -12,25 +15,25 @@ pub(super) fn check_writes(evidence: &Evidence) -> Checked {
         let outages = &evidence.conditions.through_node[write.node];
         let ended = write.end.as_ref().map_or(evidence.end, |(at, _)| *at);
         let served = outages.longest_service(write.from, ended);
-        ensure(served <= ATTEMPT + ROUND_TRIPS, || {
-            format!("forward: a write hung while its node served for {served} ms")
+        ensure(served <= ATTEMPT + ROUND_TRIPS, "forward", || {
+            format!("a write hung while its node served for {served} ms")
         })?;
         let took_effect = logged.get(&write.op_id).copied();
         match &write.end {
             None => Ok(()),
             Some((_, Ok(()))) => {
-                ensure(took_effect == Some(true), || "S8: a write succeeded, but not in the log".into())
+                ensure(took_effect == Some(true), S8, || "a write succeeded, but not in the log".into())
             }
             Some((_, Err(error))) if matches!(&error.reason[..], "RUN_EXISTS" | "LIMIT_EXCEEDED") => {
-                ensure(took_effect == Some(false), || "S8: a write was rejected, but not in the log".into())
+                ensure(took_effect == Some(false), S8, || "a write was rejected, but not in the log".into())
             }
             Some((_, Err(error))) => {
-                ensure(!(error.definite && took_effect.is_some()), || {
-                    "forward: the error is definite, but the write is in the log".into()
+                ensure(!(error.definite && took_effect.is_some()), "forward", || {
+                    "the error is definite, but the write is in the log".into()
                 })?;
                 // A fault is recorded at the end of its step.
                 let had_fault = !outages.is_clear_before(ended + ROUND_TRIPS, PROMPT + ROUND_TRIPS);
-                ensure(had_fault, || "forward: a write failed although its node served".into())
+                ensure(had_fault, "forward", || "a write failed although its node served".into())
             }
         }
     })
@@ -42,6 +45,6 @@ pub(super) fn check_watches(evidence: &Evidence) -> Checked {
         let Some(cancelled) = evidence.cancelled_at(&watch.run) else { return Ok(()) };
         let outages = &evidence.conditions.through_node[watch.node];
         let served = outages.longest_service(cancelled.max(watch.from), watch.to.unwrap_or(evidence.end));
-        ensure(served <= PROMPT, || format!("A3: a watch missed the end of its run at {cancelled} ms"))
+        ensure(served <= PROMPT, A3, || format!("a watch missed the end of its run at {cancelled} ms"))
     })
 }

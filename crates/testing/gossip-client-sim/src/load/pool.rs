@@ -32,7 +32,7 @@ pub(super) async fn run(caller: &Caller) {
         match client.work_pool(POOL, &name, options, caller.shared.ended(), |item| own(caller, item, length)).await {
             Err(error) if error.is_passing() || error.kind() == Reason::RunNotFound => sleep(100).await,
             Ok(()) if caller.shared.is_over() => {}
-            outcome => return violation(format!("pool: {name} stopped at {} ms: {outcome:?}", now())),
+            outcome => return violation("pool", format!("{name} stopped: {outcome:?}")),
         }
     }
 }
@@ -63,6 +63,6 @@ async fn own(caller: &Caller, item: Item, length: Millis) {
 pub(crate) async fn await_recovery(shared: &Shared) {
     let working = || shared.working_items.borrow().len();
     if shared.scenario.extra == Extra::Pool && !wait_for(RECOVERY, || working() == usize::from(ITEMS)).await {
-        violation(format!("pool: {RECOVERY} ms after the faults, only {} of {ITEMS} items are running", working()));
+        violation("pool", format!("{RECOVERY} ms after the faults, only {} of {ITEMS} items are running", working()));
     }
 }

@@ -4,8 +4,8 @@
 use std::rc::Rc;
 
 use futures::future::join_all;
+use gossip_check::guarantees::Invariant::S8;
 use gossip_client::{Client, OpId};
-use gossip_harness::schedule::node_name;
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use gossip_proto::v1::{CreateRunRequest, ListRunsRequest, WatchRunRequest};
@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::shared::Shared;
 use crate::record::{StubWatch, StubWrite};
-use crate::world::findings::{count, violation};
+use crate::world::findings::{Finding, count};
 use crate::world::log::LOG;
 use crate::world::nodes;
 use crate::world::random::within;
@@ -69,7 +69,7 @@ impl Stub {
         let seen = response.into_inner().read.unwrap_or_default().applied_index;
         count("reads of stubs", 1);
         if seen < newest {
-            violation(format!("S8: {} read entry {seen} at {} ms, after entry {newest}", node_name(self.node), now()));
+            Finding::new(S8, format!("it read entry {seen} after entry {newest}")).on_node(self.node).report();
         }
     }
 

@@ -5,13 +5,13 @@
 use gossip_harness::schedule::{ClientFault, LinkFault, PartitionShape, node_name};
 use tokio::io::AsyncWriteExt;
 
-use crate::world::findings::violation;
+use crate::world::findings::Finding;
 use crate::world::hosts::Host;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FILE_LIMIT};
 use crate::world::random::chance;
 use crate::world::sockets;
-use crate::world::time::{Millis, now, wait_for};
+use crate::world::time::{Millis, wait_for};
 
 /// The preface of HTTP/2, and an empty SETTINGS frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -67,6 +67,6 @@ async fn flood(node: usize) {
     let is_exhausted = || sockets::open_count(Host::Node(node)) >= FILE_LIMIT;
     wait_for(Millis::MAX, || is_over() || is_exhausted()).await;
     if is_exhausted() {
-        violation(format!("connections: {} had no file descriptor left at {} ms", node_name(node), now()));
+        Finding::new("connections", "it has no file descriptor left").on_node(node).report();
     }
 }

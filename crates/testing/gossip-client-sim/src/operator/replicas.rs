@@ -1,9 +1,9 @@
 //! Compares the nodes' states, and checks that the nodes have reached the same verdict without being asked.
 
-use anyhow::{Context, Result, bail, ensure};
 use gossip_client::{Agreement, Client, Consistency};
 use gossip_harness::schedule::node_name;
 
+use crate::world::findings::{Checked, Finding, ensure};
 use crate::world::nodes;
 use crate::world::time::{Millis, TICK, now, sleep, wait_for};
 
@@ -11,18 +11,21 @@ use crate::world::time::{Millis, TICK, now, sleep, wait_for};
 const VERDICT_TIME: Millis = 20_000;
 
 /// The faults must have ended.
-pub(super) async fn check(client: &Client) -> Result<()> {
+pub(super) async fn check(client: &Client) -> Checked {
     if nodes::all().any(reports_difference) {
         return check_quarantine(client).await;
     }
-    let comparison = client.compare_states().await.context("digest: cannot compare the nodes")?;
+    let comparison = client
+        .compare_states()
+        .await
+        .map_err(|error| Finding::new("digest", format!("cannot compare the nodes: {error}")))?;
     match comparison.agreement() {
         Agreement::Equal => await_agreement(client).await,
         Agreement::Different if wait_for(VERDICT_TIME, || nodes::all().any(reports_difference)).await => {
             check_quarantine(client).await
         }
-        Agreement::Different => bail!("unnoticed: no node reports that {comparison}"),
-        Agreement::Unknown(_) => bail!("digest: {comparison}"),
+        Agreement::Different => Err(Finding::new("unnoticed", format!("no node reports that {comparison}"))),
+        Agreement::Unknown(_) => Err(Finding::new("digest", comparison.to_string())),
     }
 }
 
@@ -30,7 +33,7 @@ pub(super) fn reports_difference(node: usize) -> bool {
     nodes::with(node, |node| node.gauge("gossip_state_differs") == 1.0)
 }
 
-async fn await_agreement(client: &Client) -> Result<()> {
+async fn await_agreement(client: &Client) -> Checked {
     let deadline = now() + VERDICT_TIME;
     for node in nodes::all() {
         let name = node_name(node);
@@ -40,7 +43,7 @@ async fn await_agreement(client: &Client) -> Result<()> {
             if state.is_some_and(|state| state == "agrees") {
                 break;
             }
-            ensure!(now() < deadline, "comparison: all states are equal, but {name} reports {state:?}");
+            ensure(now() < deadline, "comparison", || format!("all states are equal, but {name} reports {state:?}"))?;
             sleep(250).await;
         }
     }
@@ -48,17 +51,17 @@ async fn await_agreement(client: &Client) -> Result<()> {
 }
 
 /// Always fails, because a difference is a violation even if the cluster has contained it.
-async fn check_quarantine(client: &Client) -> Result<()> {
+async fn check_quarantine(client: &Client) -> Checked {
     sleep(TICK).await;
     let differing: Vec<usize> = nodes::all().filter(|node| reports_difference(*node)).collect();
     for &node in &differing {
         let read = client.pinned(&nodes::address(node)).list_tenants(None, 1, Consistency::Stale).await;
         let leads = nodes::with(node, |node| node.gauge("gossip_raft_is_leader") == 1.0);
         let serves = read.is_ok() || leads || nodes::is_ready(node);
-        ensure!(!serves, "quarantine: {} differs, but still serves", node_name(node));
+        ensure(!serves, "quarantine", || format!("{} differs, but still serves", node_name(node)))?;
     }
     let read = client.list_tenants(None, 1, Consistency::Linearizable).await;
-    read.context("quarantine: the other nodes do not serve")?;
+    read.map_err(|error| Finding::new("quarantine", format!("the other nodes do not serve: {error}")))?;
     let names: Vec<String> = differing.into_iter().map(node_name).collect();
-    bail!("digest: {} differs from the majority, and has stopped serving", names.join(", "))
+    Err(Finding::new("digest", format!("{} differs from the majority, and has stopped serving", names.join(", "))))
 }

@@ -2,18 +2,95 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt;
+
+use gossip_check::guarantees::Invariant;
+
+use super::hosts::{self, Host};
+use super::time::{Millis, now};
 
 /// How often each event occurred.
 pub(crate) type Coverage = BTreeMap<String, u64>;
 
 thread_local! {
-    pub(crate) static VIOLATIONS: RefCell<Vec<String>> = RefCell::default();
+    pub(crate) static VIOLATIONS: RefCell<Vec<Finding>> = RefCell::default();
     pub(crate) static COVERAGE: RefCell<Coverage> = RefCell::default();
 }
 
-/// The text starts with the name of the violated rule.
-pub(crate) fn violation(text: String) {
-    VIOLATIONS.with_borrow_mut(|all| all.push(text));
+/// A guarantee, or one of the rules that only the simulation checks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Rule {
+    Guarantee(Invariant),
+    Own(&'static str),
+}
+
+impl From<Invariant> for Rule {
+    fn from(id: Invariant) -> Self {
+        Rule::Guarantee(id)
+    }
+}
+
+impl From<&'static str> for Rule {
+    fn from(name: &'static str) -> Self {
+        Rule::Own(name)
+    }
+}
+
+/// A violation, with its time and host.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding {
+    pub(crate) rule: Rule,
+    pub(crate) message: String,
+    pub(crate) time: Millis,
+    /// `None` if it concerns the whole cluster.
+    pub(crate) host: Option<Host>,
+}
+
+pub(crate) type Checked = Result<(), Finding>;
+
+impl Finding {
+    /// A violation at this moment, on the running host.
+    pub(crate) fn new(rule: impl Into<Rule>, message: impl Into<String>) -> Self {
+        let host = hosts::current().map(|(host, _)| host).filter(|host| *host != Host::Operator);
+        Finding { rule: rule.into(), message: message.into(), time: now(), host }
+    }
+
+    pub(crate) fn at(self, time: Millis, host: Host) -> Self {
+        Finding { time, host: Some(host), ..self }
+    }
+
+    pub(crate) fn on_node(self, node: usize) -> Self {
+        Finding { host: Some(Host::Node(node)), ..self }
+    }
+
+    pub(crate) fn report(self) {
+        VIOLATIONS.with_borrow_mut(|all| all.push(self));
+    }
+
+    pub(crate) fn rule_name(&self) -> &'static str {
+        match self.rule {
+            Rule::Guarantee(id) => id.id(),
+            Rule::Own(name) => name,
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let host = self.host.map_or("the cluster".into(), Host::name);
+        write!(f, "{host} at {} ms: {}", self.time, self.message)
+    }
+}
+
+impl std::error::Error for Finding {}
+
+/// Reports a violation at this moment, on the running host.
+pub(crate) fn violation(rule: impl Into<Rule>, message: impl Into<String>) {
+    Finding::new(rule, message).report();
+}
+
+pub(crate) fn ensure(holds: bool, rule: impl Into<Rule>, message: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(Finding::new(rule, message())) }
 }
 
 /// A sweep is inconclusive if an event was counted, but never occurred.

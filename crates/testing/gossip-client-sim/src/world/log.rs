@@ -3,10 +3,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use gossip_check::guarantees::Invariant::S8;
 use gossip_core::coordination::{Answer, Command, Rejection, Stamp};
 use gossip_proto::errors::ErrorDetail;
 use tonic::Status;
 
+use super::findings::Finding;
+use super::hosts::{self, Host};
 use super::time::{Millis, now};
 
 pub(crate) type Outcome = Result<Answer, Rejection>;
@@ -20,6 +23,7 @@ thread_local! {
 pub(crate) struct Entry {
     /// When the first node applied it.
     pub(crate) at: Millis,
+    pub(crate) by: Host,
     pub(crate) stamp: Stamp,
     pub(crate) command: Command,
     pub(crate) outcome: Outcome,
@@ -41,19 +45,21 @@ pub(crate) struct Log {
     pub(crate) entries: BTreeMap<u64, Entry>,
     pub(crate) attempts: BTreeMap<u128, Attempts>,
     /// Describes the first entry that two nodes applied differently.
-    pub(crate) difference: Option<String>,
+    pub(crate) difference: Option<Finding>,
 }
 
 pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome: &Outcome, effect: u64) {
     LOG.with_borrow_mut(|log| {
         let took_effect = effect == index;
-        let entry = || Entry { at: now(), stamp, command: command.clone(), outcome: outcome.clone(), took_effect };
+        let (by, _) = hosts::current().expect("a node is running");
+        let entry = || Entry { at: now(), by, stamp, command: command.clone(), outcome: outcome.clone(), took_effect };
         let first = log.entries.entry(index).or_insert_with(entry);
         if first.command.op_id != command.op_id || first.stamp != stamp {
-            log.difference.get_or_insert_with(|| format!("S8: the committed entry {index} was replaced"));
+            let describe = || format!("the committed entry {index} of {} was replaced by {command:?}", first.by.name());
+            log.difference.get_or_insert_with(|| Finding::new(S8, describe()));
         } else if first.outcome != *outcome {
-            let describe = || format!("replicas: entry {index} gave both {:?} and {outcome:?}", first.outcome);
-            log.difference.get_or_insert_with(describe);
+            let describe = || format!("entry {index} gave both {:?} and {outcome:?}", first.outcome);
+            log.difference.get_or_insert_with(|| Finding::new("replicas", describe()));
         }
     });
 }

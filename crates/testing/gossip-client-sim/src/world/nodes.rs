@@ -196,7 +196,7 @@ async fn run_process(node: usize, settings: Option<Settings>) -> turmoil::Result
             node.process.as_ref().is_none_or(|process| process.may_fail || (outcome.is_ok() && was_asked(process)))
         });
         if !is_expected {
-            violation(format!("node: {} exited at {} ms: {outcome:?}", node_name(node), now()));
+            violation("node", format!("it exited: {outcome:?}"));
         }
         kill(node);
     }

@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::io;
 use std::sync::Arc;
 
-use gossip_harness::schedule::node_name;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
@@ -45,7 +44,7 @@ impl io::Write for NodeLog {
         let text = String::from_utf8_lossy(bytes).trim().to_owned();
         let may_fail = nodes::with(node, |node| node.process.as_ref().is_none_or(|process| process.may_fail));
         if text.starts_with("ERROR") && !may_fail {
-            violation(format!("node: {} logged at {} ms: {text}", node_name(node), now()));
+            violation("node", format!("it logged {text}"));
         }
         LINES.with_borrow_mut(|lines| lines.push(Line { at: now(), node, text }));
         Ok(bytes.len())
