@@ -72,3 +72,10 @@ pub(crate) fn record_request(_: &gossip_core::coordination::Command) {}
 
 /// Only the simulation records the mutations that fail.
 pub(crate) fn record_error(_op_id: &str, _: &Status) {}
+
+/// Only the simulation compares the Raft messages with the data on disk. It uses this function and the next two.
+pub(crate) fn record_message(_: &raft::eraftpb::Message) {}
+
+pub(crate) fn record_recovery(_: &gossip_core::consensus::Recovered) {}
+
+pub(crate) fn record_sync(_: &[gossip_core::consensus::Persist]) {}

@@ -6,11 +6,12 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
-use gossip_core::consensus::Garbage;
+use gossip_core::consensus::{Garbage, Persist, Recovered};
 use gossip_core::coordination::Command;
 use gossip_storage::backend::Backend;
 use gossip_storage::{DataDir, Sizes};
 use gossip_tls::tcp::{Pending, TcpStream};
+use raft::eraftpb::Message;
 use tonic::Status;
 
 use super::exit::Exit;
@@ -30,6 +31,9 @@ pub trait Machine: Sync {
     fn shutdown_requested(&self) -> BoxFuture<'static, ()>;
     fn record_request(&self, command: &Command);
     fn record_error(&self, op_id: &str, error: &Status);
+    fn record_message(&self, message: &Message);
+    fn record_recovery(&self, recovered: &Recovered);
+    fn record_sync(&self, writes: &[Persist]);
 }
 
 /// A listening socket.
@@ -71,6 +75,18 @@ pub(crate) fn record_request(command: &Command) {
 
 pub(crate) fn record_error(op_id: &str, error: &Status) {
     machine().record_error(op_id, error);
+}
+
+pub(crate) fn record_message(message: &Message) {
+    machine().record_message(message);
+}
+
+pub(crate) fn record_recovery(recovered: &Recovered) {
+    machine().record_recovery(recovered);
+}
+
+pub(crate) fn record_sync(writes: &[Persist]) {
+    machine().record_sync(writes);
 }
 
 pub(crate) fn discard(_: Garbage) {}

@@ -65,7 +65,7 @@ struct ReplayArgs {
     /// The random seed
     #[arg(long)]
     seed: u64,
-    /// Include the nodes' debug messages. That does not change the run
+    /// Include Raft messages, syncs and the contract load's calls. That does not change the run
     #[arg(long)]
     debug: bool,
     /// Print only the result, as JSON

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::record::{Event, Record};
 use crate::run::Outcome;
 use crate::world::findings::{Coverage, Finding};
-use crate::world::hosts::WORKERS;
+use crate::world::hosts::{Host, WORKERS};
 use crate::world::time::{Millis, nanos};
 
 pub(crate) const VIOLATION: u8 = 1;
@@ -86,7 +86,7 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
         let error = step.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
         lines.push(((step.time / nanos(1)) as Millis, format!("Fault {} {}{error}", step.f, step.value)));
     }
-    lines.extend(outcome.logs.iter().map(|line| (line.at, format!("{} {}", node_name(line.node), line.text))));
+    lines.extend(outcome.logs.iter().map(|line| (line.at, format!("{} {}", line.host.name(), line.text))));
     lines.extend(evidence.log.entries.iter().map(|(index, entry)| (entry.at, format!("{index}: {entry:?}"))));
     lines.extend(events(calls));
     lines.extend(events(holds));
@@ -136,7 +136,7 @@ pub(crate) fn write(outcome: &Outcome, command: &str, store: &Path) -> Result<Pa
 }
 
 fn node_log(outcome: &Outcome, node: usize) -> NodeLog {
-    let own = outcome.logs.iter().filter(|line| line.node == node);
+    let own = outcome.logs.iter().filter(|line| line.host == Host::Node(node));
     let lines = own.map(|line| (nanos(line.at), format!("{:.3} {}", line.at as f64 / 1e3, line.text)));
     NodeLog { node: node_name(node), lines: lines.collect() }
 }

@@ -8,6 +8,7 @@ pub mod call_kinds;
 #[cfg(feature = "simulator")]
 pub mod cli;
 pub mod convert;
+pub mod durable;
 pub mod faults;
 pub mod fs;
 #[cfg(feature = "simulator")]

@@ -7,14 +7,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
+use gossip_check::guarantees::Invariant::S8;
 use gossip_client::OpId;
+use gossip_core::consensus::{Persist, Recovered};
 use gossip_core::coordination::Command;
 use gossip_harness::schedule::node_name;
+use gossip_sim::durable::Durable;
 use gossip_sim::fs::SimFs;
 use gossip_storage::backend::Backend;
 use gossip_tls::tcp::{Pending, TcpStream};
 use gossip_worker::config::Settings;
 use gossip_worker::{Listener, Machine};
+use raft::eraftpb::Message;
 use tokio::sync::Notify;
 use tonic::Status;
 use tonic::transport::Uri;
@@ -50,6 +54,7 @@ pub(crate) enum Membership {
 #[derive(Debug, Default)]
 pub(crate) struct Node {
     pub(crate) disk: SimFs,
+    durable: Durable,
     pub(crate) port: u16,
     pub(crate) membership: Membership,
     /// The op id of its removal or addition, until that has succeeded.
@@ -262,5 +267,25 @@ impl Machine for CurrentMachine {
 
     fn record_error(&self, op_id: &str, error: &Status) {
         log::record_error(op_id, error);
+    }
+
+    fn record_message(&self, message: &Message) {
+        let Message { msg_type, to, term, index, commit, reject, entries, .. } = message;
+        tracing::debug!(target: "gossip_raft", to, term, index, commit, reject, entries = entries.len(), "sends {msg_type:?}");
+        if let Some(problem) = with(current(), |node| node.durable.why_early(message)) {
+            violation(S8, format!("it {problem}"));
+        }
+    }
+
+    fn record_recovery(&self, recovered: &Recovered) {
+        with(current(), |node| node.durable = Durable::of(recovered));
+    }
+
+    fn record_sync(&self, writes: &[Persist]) {
+        let durable = with(current(), |node| {
+            writes.iter().for_each(|write| node.durable.add(write));
+            node.durable.clone()
+        });
+        tracing::debug!(target: "gossip_disk", "synced {durable:?}");
     }
 }

@@ -9,8 +9,9 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use super::findings::{count, violation};
+use super::hosts::{self, Host};
+use super::nodes;
 use super::time::{Millis, now};
-use super::{hosts, nodes};
 
 /// Counters, and the events that they show.
 const COUNTED: [(&str, &str); 2] =
@@ -23,7 +24,7 @@ thread_local! {
 #[derive(Debug)]
 pub(crate) struct Line {
     pub(crate) at: Millis,
-    pub(crate) node: usize,
+    pub(crate) host: Host,
     pub(crate) text: String,
 }
 
@@ -40,13 +41,13 @@ struct NodeLog;
 
 impl io::Write for NodeLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Some(node) = hosts::current_node() else { return Ok(bytes.len()) };
+        let Some((host, _)) = hosts::current() else { return Ok(bytes.len()) };
         let text = String::from_utf8_lossy(bytes).trim().to_owned();
-        let may_fail = nodes::with(node, |node| node.process.as_ref().is_none_or(|process| process.may_fail));
-        if text.starts_with("ERROR") && !may_fail {
+        let may_fail = |node| nodes::with(node, |node| node.process.as_ref().is_none_or(|process| process.may_fail));
+        if text.starts_with("ERROR") && !hosts::current_node().is_none_or(may_fail) {
             violation("node", format!("it logged {text}"));
         }
-        LINES.with_borrow_mut(|lines| lines.push(Line { at: now(), node, text }));
+        LINES.with_borrow_mut(|lines| lines.push(Line { at: now(), host, text }));
         Ok(bytes.len())
     }
 

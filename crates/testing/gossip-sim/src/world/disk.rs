@@ -16,6 +16,7 @@ use gossip_storage::{Backend, DataDir, Identity, IdentityFile, Opened, Sizes, St
 
 use self::expected::Expected;
 use super::queue::Nanos;
+use crate::durable::Durable;
 use crate::faults::options::{DiskOptions, Options};
 use crate::faults::{Fault, FaultSet};
 use crate::fs::{Failure, SimFs};
@@ -176,6 +177,11 @@ impl Disk {
         store.queue.push(vec![write], |batch| {
             if store.waiting.is_empty() { store.waiting = batch } else { store.waiting.extend(batch) }
         })
+    }
+
+    /// `None` between a disk rollback and the next start.
+    pub fn durable(&self) -> Option<Durable> {
+        self.expected.as_ref().map(|expected| Durable::of(&expected.durable))
     }
 
     /// The term of the entry before `index`, as it will be when everything is written.

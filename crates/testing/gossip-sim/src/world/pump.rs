@@ -10,8 +10,8 @@ use super::queue::{MILLI, Nanos};
 use super::request::{Reply, Request};
 use super::{Event, World};
 use crate::faults::Fault;
-use crate::invariants::CheckedStateMachine;
 use crate::invariants::model::check_validation;
+use crate::invariants::{CheckedStateMachine, Rule, Violation};
 use crate::reach::Event as Rare;
 use gossip_core::consensus::Consistency;
 use std::time::Duration;
@@ -223,6 +223,10 @@ impl World {
     fn transmit(&mut self, from: usize, mut message: Box<Message>) {
         let now = self.queue.now();
         self.trace.mark(now, 0x400 | from as u64 | message.to << 8 ^ message.index << 24 ^ message.term << 48);
+        if let Some(problem) = self.machines[from].disk.durable().and_then(|durable| durable.why_early(&message)) {
+            self.check_node(from, Err(Violation::new(Rule::Disk, problem)));
+        }
+
         let Some(to) = self.place_of(message.to) else { return };
         let is_complete = self.add_snapshot_data(from, &mut message);
         let lane = Lane::of(&message, self.planted);

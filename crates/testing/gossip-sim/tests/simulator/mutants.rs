@@ -58,11 +58,11 @@ const ALL: &[Row] = &[
     (M::AckBeforeCommit, NoFaults, &["applied-prefix"]),
     // A waiter that is rejected again gets its response before the end of its wait.
     (M::WaiterGrantedUnasked, NoFaults, &["A3", "applied-prefix"]),
-    (M::AckBeforeSync, CommonFaults, &["applied-prefix", "stopped"]),
+    (M::AckBeforeSync, CommonFaults, &["disk"]),
     (M::RestartDropsTail, CommonFaults, &["applied-prefix", "stopped"]),
     (M::RecoverySeesAHole, CommonFaults, &["stopped"]),
     // Two leaders in one term may also return different responses for one op id.
-    (M::VoteNotPersisted, AllFaults, &["S5", "leader-per-term"]),
+    (M::VoteNotPersisted, AllFaults, &["disk"]),
     (M::LeaseBasedRead, CommonFaults, &["L", "S3", "S7", "S8"]),
     (M::ChecksumUnchecked, AllFaults, &["disk", "stopped"]),
     (M::EmptyLearnerVotes, AllFaults, &["voters"]),

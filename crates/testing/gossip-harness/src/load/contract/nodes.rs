@@ -2,6 +2,7 @@
 //! belong to the nemesis.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -113,7 +114,13 @@ impl Observer {
         Ok(())
     }
 
-    async fn rejected(&mut self, node: usize, rpc: &'static str, request: &impl Message, reason: &str) -> Outcome<()> {
+    async fn rejected(
+        &mut self,
+        node: usize,
+        rpc: &'static str,
+        request: &(impl Message + Debug),
+        reason: &str,
+    ) -> Outcome<()> {
         match self.wire.call::<()>(node, rpc, request).await {
             Ok(()) => Err(Failed::wrong(format!("{rpc} succeeded, but must fail with {reason}"))),
             Err(Failed::Rejected(error)) => self.check(rpc, error.reason == reason, &error),

@@ -2,6 +2,7 @@
 //! rights.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -104,12 +105,13 @@ impl Wire {
     }
 
     /// Calls an RPC that has one response.
-    pub(super) async fn call<R: Message + Default>(
+    pub(super) async fn call<R: Message + Default + Debug>(
         &mut self,
         node: usize,
         rpc: &'static str,
-        request: &impl Message,
+        request: &(impl Message + Debug),
     ) -> Outcome<R> {
+        tracing::debug!("calls {rpc} at {}: {request:?}", self.nodes[node].name);
         let response = exchange(self.channel(node).await?, rpc, request.encode_to_vec()).await;
         decode(self.classify(node, rpc, response)?)
     }
@@ -122,6 +124,7 @@ impl Wire {
     ) -> Outcome<v1::pipeline_response::Answer> {
         let (node, id) = (self.leader, self.checked());
         let request = v1::PipelineRequest { id, call: Some(call) };
+        tracing::debug!("calls {rpc} at {}: {request:?}", self.nodes[node].name);
         let answer = match exchange(self.channel(node).await?, PIPELINE, request.encode_to_vec()).await.map(decode) {
             Ok(response) => match response? {
                 v1::PipelineResponse { id: echoed, answer: Some(answer) } if echoed == id => match answer {
@@ -136,12 +139,13 @@ impl Wire {
     }
 
     /// Calls an RPC with a stream of responses. Returns the first one, and the rest.
-    pub(super) async fn open<R: Message + Default>(
+    pub(super) async fn open<R: Message + Default + Debug>(
         &mut self,
         node: usize,
         rpc: &'static str,
-        request: &impl Message,
+        request: &(impl Message + Debug),
     ) -> Outcome<(R, Streaming<Bytes>)> {
+        tracing::debug!("calls {rpc} at {}: {request:?}", self.nodes[node].name);
         let opened = in_time(rpc, open(self.channel(node).await?, rpc, request.encode_to_vec())).await;
         let (first, rest) = self.classify(node, rpc, opened)?;
         Ok((decode(first)?, rest))
@@ -175,6 +179,7 @@ impl Wire {
     }
 
     fn classify<T>(&mut self, node: usize, rpc: &str, response: Result<T, Status>) -> Outcome<T> {
+        tracing::debug!(error = response.as_ref().err().map(Status::message), "{rpc} has ended");
         let role = self.callers[self.caller].0;
         let denial = role.denial(rpc);
         let not_denied = |what: &str| {
@@ -216,8 +221,10 @@ impl Wire {
     }
 }
 
-pub(super) fn decode<R: Message + Default>(bytes: Bytes) -> Outcome<R> {
-    R::decode(bytes).map_err(|error| Failed::wrong(format!("a response cannot be decoded: {error}")))
+pub(super) fn decode<R: Message + Default + Debug>(bytes: Bytes) -> Outcome<R> {
+    R::decode(bytes)
+        .inspect(|response| tracing::debug!("receives {response:?}"))
+        .map_err(|error| Failed::wrong(format!("a response cannot be decoded: {error}")))
 }
 
 async fn in_time<T>(rpc: &str, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {

@@ -8,7 +8,7 @@ use gossip_core::consensus::{Persist, Recovered, SnapshotRecord};
 #[derive(Debug, Default)]
 pub(super) struct Expected {
     /// The state after the acknowledged writes, without the entries that its snapshot covers.
-    durable: Recovered,
+    pub(super) durable: Recovered,
     /// A batch that was interrupted. The disk has all of it or none of it.
     interrupted: Vec<Persist>,
     /// The data of the snapshots that only the store holds, by index.
