@@ -27,6 +27,8 @@ pub trait Machine: Sync {
     fn stored_bytes(&self) -> u64;
     /// Takes as long as a sync of the disk.
     fn sync(&self) -> BoxFuture<'static, ()>;
+    /// Takes as long as a background thread waits for a processor.
+    fn schedule_thread(&self, has_low_priority: bool) -> BoxFuture<'static, ()>;
     fn listen(&self, address: SocketAddr) -> Pending<'static, Box<dyn Listener>>;
     fn shutdown_requested(&self) -> BoxFuture<'static, ()>;
     fn record_request(&self, command: &Command);
@@ -118,17 +120,29 @@ impl Signals {
 
 /// Each thread is a task of the machine's runtime.
 pub(crate) mod thread {
+    use std::cell::Cell;
     use std::io;
 
     use tokio::runtime::Handle;
     pub(crate) use tokio::sync::mpsc::{
         UnboundedReceiver as Receiver, UnboundedSender as Sender, unbounded_channel as channel,
     };
-    pub(crate) use tokio::task::{JoinHandle, spawn as spawn_blocking};
+    pub(crate) use tokio::task::JoinHandle;
     pub(crate) use tokio::time::sleep;
 
+    tokio::task_local! {
+        static HAS_LOW_PRIORITY: Cell<bool>;
+    }
+
     pub(crate) fn spawn(_: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<JoinHandle<()>> {
-        Ok(tokio::spawn(work))
+        Ok(tokio::spawn(HAS_LOW_PRIORITY.scope(Cell::new(false), work)))
+    }
+
+    pub(crate) fn spawn_blocking<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+        tokio::spawn(async move {
+            super::machine().schedule_thread(false).await;
+            work.await
+        })
     }
 
     /// Nothing may block, so the task runs until its process ends.
@@ -138,10 +152,16 @@ pub(crate) mod thread {
         Ok(Handle::current())
     }
 
-    pub(crate) fn lower_priority() {}
+    pub(crate) fn lower_priority() {
+        let _ = HAS_LOW_PRIORITY.try_with(|is_low| is_low.set(true));
+    }
 
     pub(crate) async fn receive<T>(receiver: &mut Receiver<T>) -> Option<T> {
-        receiver.recv().await
+        let message = receiver.recv().await;
+        if HAS_LOW_PRIORITY.try_with(Cell::get) == Ok(true) {
+            super::machine().schedule_thread(true).await;
+        }
+        message
     }
 
     pub(crate) async fn write_to_disk<T>(write: impl FnOnce() -> T) -> T {

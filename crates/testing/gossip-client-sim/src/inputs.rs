@@ -1,11 +1,12 @@
 //! The options that decide what a seed does, and the stored runs that they refer to.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
-use gossip_check::history::Value;
+use gossip_check::history::{self, Value};
 use gossip_core::mutants::Planted;
 use gossip_harness::result::{self, RunResult};
 use gossip_harness::schedule::{Action, Schedule, node_name};
@@ -15,6 +16,8 @@ use gossip_harness::store::Folder;
 const MAX_WORKERS: usize = 1_000;
 /// Options of a stored run that have no effect here.
 const IGNORED_OPTIONS: [&str; 5] = ["--tls", "--node-flags", "--hold-level", "--old-bin", "--flood"];
+/// Begins the first line of a seed's schedule, so that a copy of the file still gives the same run.
+pub(crate) const NODES_COMMENT: &str = ";; nodes: ";
 
 #[derive(Args, Debug)]
 pub(crate) struct InputArgs {
@@ -74,7 +77,11 @@ impl Inputs {
             self.read_options(&result_file).with_context(|| format!("reading {}", result_file.display()))?;
         }
         let mut names = jepsen_node_names(&file.with_file_name("run.edn"))?;
-        let nodes = *self.nodes.get_or_insert(if names.is_empty() { 3 } else { names.len() });
+        let nodes = *self.nodes.get_or_insert(if names.is_empty() {
+            nodes_in_comment(&file).unwrap_or(3)
+        } else {
+            names.len()
+        });
         ensure!(matches!(nodes, 1 | 3 | 5), "the run has {nodes} nodes, but a cluster has 1, 3 or 5");
         names.extend((names.len()..nodes).map(node_name));
         let mut schedule = Schedule::read(&file, &names[..nodes], MAX_WORKERS)
@@ -109,6 +116,12 @@ impl Inputs {
         let words = [&program, "replay", "--seed", &seed].into_iter().chain(self.arguments.iter().map(String::as_str));
         shlex::try_join(words).expect("no argument contains a NUL byte")
     }
+}
+
+fn nodes_in_comment(file: &Path) -> Option<usize> {
+    let text = history::text(BufReader::new(fs::File::open(file).ok()?)).ok()?;
+    let first_line = text.lines().next()?.ok()?;
+    first_line.split_once(NODES_COMMENT)?.1.trim().parse().ok()
 }
 
 /// Empty unless the file exists.

@@ -4,6 +4,7 @@ mod calls;
 pub(crate) mod limits;
 mod locks;
 pub(crate) mod pool;
+pub(crate) mod readers;
 pub(crate) mod shared;
 pub(crate) mod stubs;
 pub(crate) mod workers;

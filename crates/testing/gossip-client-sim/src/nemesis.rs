@@ -17,6 +17,7 @@ use crate::world::hosts::WORKERS;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FIRST_PORT, Node};
 use crate::world::random::chance;
+use crate::world::stress::{self, Stress};
 use crate::world::time::{Millis, NO_SKEW, NodeClock, is_paused, now, sleep_until, wait_for};
 
 /// How long a step waits for the cluster. Waiting delays the steps that end other faults.
@@ -33,6 +34,7 @@ pub(crate) struct Nemesis<'a> {
     client: &'a Client,
     /// The node that was leader at the last power loss.
     last_leader: Option<usize>,
+    partition_start: Millis,
     points: points::Points,
 }
 
@@ -52,12 +54,21 @@ fn running(targets: &[FaultTarget]) -> Result<Vec<usize>, &'static str> {
 
 impl<'a> Nemesis<'a> {
     pub(crate) fn new(scenario: &'a Scenario, recorder: &'a Recorder, client: &'a Client) -> Self {
-        Nemesis { scenario, recorder, client, last_leader: None, points: points::Points::new(scenario) }
+        Nemesis {
+            scenario,
+            recorder,
+            client,
+            last_leader: None,
+            partition_start: 0,
+            points: points::Points::new(scenario),
+        }
     }
 
     /// Executes all steps. A fault that began late still lasts as long as planned.
     pub(crate) async fn run(&mut self) {
         let schedule = &self.scenario.schedule;
+        tokio::task::spawn_local(links::stall_connections());
+
         let mut delays = Vec::new();
         for (step, beginning) in schedule.steps.iter().zip(schedule.beginnings()) {
             let planned = START + step.at_ms;
@@ -71,6 +82,7 @@ impl<'a> Nemesis<'a> {
     pub(crate) fn end_faults(&mut self) {
         self.points.release();
         LINK_FAULTS.take();
+        stress::enable(&[]);
         for node in nodes::all() {
             NodeClock::with(node, |clock| clock.set_paused(false));
             NodeClock::with(node, |clock| clock.set_skew(NO_SKEW));
@@ -106,10 +118,11 @@ impl<'a> Nemesis<'a> {
     async fn execute(&mut self, action: &Action) -> Executed {
         match action {
             Action::StartPartition(shape, how) => {
+                self.partition_start = now();
                 links::start_partition(shape, *how);
                 return Ok(edn(&shape.recorded_edn(*how, self.scenario.nodes)));
             }
-            Action::StopPartition => links::stop_partition(),
+            Action::StopPartition => links::stop_partition(self.partition_start).await,
             Action::NarrowLinks(rate) => {
                 LINK_FAULTS.with_borrow_mut(|faults| faults.bandwidth = Some(*rate));
                 return Ok(edn(&action.value()).with("nodes", names(&Vec::from_iter(nodes::all()))));
@@ -124,7 +137,7 @@ impl<'a> Nemesis<'a> {
                 let paused = workers.iter().map(|worker| worker % WORKERS).take(WORKERS - 1);
                 LINK_FAULTS.with_borrow_mut(|faults| faults.isolated = paused.collect());
             }
-            Action::ResumeWorkers => LINK_FAULTS.with_borrow_mut(|faults| faults.isolated.clear()),
+            Action::ResumeWorkers => links::reconnect_workers(),
             Action::ArmPoint(point) => self.points.arm(*point),
             Action::ReleasePoint => {
                 let point = self.points.release().ok_or("no exchange reached the point")?;
@@ -161,13 +174,17 @@ impl<'a> Nemesis<'a> {
     }
 
     async fn kill(&self, hit: &[usize]) -> Value {
-        if self.scenario.is_planned && chance(25) && !hit.iter().any(|node| is_paused(*node)) {
+        if chance(25) && !hit.iter().any(|node| is_paused(*node)) {
             self.begin(Fault::Kill, hit);
             hit.iter().for_each(|node| nodes::with(*node, Node::terminate));
             wait_for(SHUTDOWN_TIMEOUT, || !hit.iter().any(|node| nodes::is_up(*node))).await;
             for &node in hit.iter().filter(|node| nodes::is_up(**node)) {
                 Finding::new("node", "it ignores SIGTERM").on_node(node).report();
             }
+        } else if Stress::KillsInWrites.is_on() {
+            Stress::KillsInWrites.count(1);
+            self.begin(Fault::Kill, hit);
+            disks::interrupt_writes(hit).await;
         }
         hit.iter().copied().for_each(nodes::kill);
         names(hit)
@@ -199,7 +216,7 @@ impl<'a> Nemesis<'a> {
         self.begin(Fault::Shrink, &[node]);
         let mut value = names(&[node]);
         if matches!(action, Action::DamageDisk(..)) {
-            let what = disks::damage(node, self.scenario.is_planned).await;
+            let what = disks::damage(node).await;
             value = Value::map([("node", &node_name(node)[..]), ("what", what)]);
         }
         members::shrink(self.client, node, STEP_TIMEOUT).await;

@@ -1,5 +1,6 @@
 //! The phases of a seed: load under faults, recovery, and the checks of a cluster at rest.
 
+mod experiments;
 mod replicas;
 
 use std::rc::Rc;
@@ -17,19 +18,25 @@ use gossip_harness::schedule::node_name;
 use gossip_harness::workload::{Caller, Duplicates, NodeAddress, Start, Watcher};
 
 use crate::load::shared::Shared;
-use crate::load::{limits, pool, stubs};
+use crate::load::{limits, pool, readers, stubs};
 use crate::nemesis::{Nemesis, members};
 use crate::scenario::{Extra, START};
-use crate::world::findings::{count, ensure, violation};
+use crate::world::findings::{Checked, Finding, count, ensure, violation};
 use crate::world::hosts::Host;
-use crate::world::time::{Millis, duration, sleep_until, wait_for};
-use crate::world::{nodes, sockets};
+use crate::world::log::LOG;
+use crate::world::sockets::{ACTIVITY, Activity};
+use crate::world::time::{Millis, duration, now, sleep_until, wait_for};
+use crate::world::{nodes, sockets, stress};
 
 /// The bounds of guarantees S6 and G1.
 const RECOVERY: Millis = 60_000;
 const CONVERGENCE: Millis = 15_000;
 /// The connections to one node that the workers and the operator keep.
 const IDLE_CLIENTS: usize = 12;
+/// A node pings after 10 s of silence, and then waits for 20 s.
+const KEEPALIVE: Millis = 31_000;
+/// A worker at rest only answers pings and closes streams.
+const IDLE_WRITES: usize = 20;
 /// The watcher's process number in the history. Those of the workers' calls are lower.
 const WATCHER: i64 = 1_000_000_000;
 
@@ -37,13 +44,15 @@ const WATCHER: i64 = 1_000_000_000;
 pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     Host::Operator.boot();
     let client = Client::lazy(nodes::all().map(nodes::address).collect(), Options::default())?;
+    sleep_until(START / 2).await;
+    stress::enable(&shared.scenario.stresses);
     sleep_until(START).await;
     let watcher = tokio::spawn(watcher(&shared)?.run(shared.over.subscribe()));
     let contract = (shared.scenario.extra == Extra::Contract).then(|| start_contract(&shared)).transpose()?;
     let load = tokio::task::spawn_local({
         let shared = Rc::clone(&shared);
         let client = client.clone();
-        async move { futures::join!(stubs::run(&shared, &client), limits::run(&shared, &client)) }
+        async move { futures::join!(stubs::run(&shared, &client), limits::run(&shared, &client), readers::run(&shared)) }
     });
 
     let mut nemesis = Nemesis::new(&shared.scenario, &shared.recorder, &client);
@@ -68,9 +77,18 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     let is_idle = || shared.busy_workers.get() == 0 && load.is_finished() && watcher.is_finished();
     ensure(wait_for(RECOVERY, is_idle).await, S6, || "the clients did not finish".into())?;
 
+    // Waiting for the nodes' keepalive would double the cost of a seed, so only some do.
+    if shared.scenario.experiment.is_some() {
+        await_keepalive().await?;
+    }
+    sockets::reset_dead();
     check_rest().await?;
     let (_, duplicates) = watcher.await?.settle(duration(CONVERGENCE)).await;
     duplicates.into_iter().for_each(|duplicate| violation(G1, duplicate));
+
+    if let Some(experiment) = shared.scenario.experiment {
+        experiments::run(experiment).await?;
+    }
     Ok(())
 }
 
@@ -117,6 +135,30 @@ async fn await_recovery(shared: &Shared, client: &Client) -> Result<()> {
     Ok(())
 }
 
+/// A node closes the dead connections that it has accepted.
+async fn await_keepalive() -> Checked {
+    while let Some((since, host)) = sockets::oldest_dead() {
+        let is_closed = || sockets::oldest_dead() != Some((since, host));
+        if !wait_for((since + KEEPALIVE).saturating_sub(now()), is_closed).await {
+            return Err(Finding::new("connections", "it has kept a dead connection open").at(since, host));
+        }
+    }
+    Ok(())
+}
+
+/// Without load, no retry loop continues. `ACTIVITY` must have been empty at `from`.
+fn check_retries(from: Millis) -> Checked {
+    for (host, Activity { connections, writes }) in ACTIVITY.take() {
+        let is_idle = connections == 0 && (writes <= IDLE_WRITES || !matches!(host, Host::Worker(_)));
+        ensure(is_idle, "retries", || {
+            format!("it opened {connections} connections and wrote {writes} times without load")
+        })
+        .map_err(|finding| finding.at(from, host))?;
+    }
+    let requests = LOG.with_borrow(|log| log.requests_since(from));
+    ensure(requests == 0, "retries", || format!("{requests} requests arrived without load"))
+}
+
 /// Applies the rules of the quiet phase.
 async fn check_rest() -> Result<()> {
     let sample = |node| {
@@ -126,15 +168,20 @@ async fn check_rest() -> Result<()> {
     let names: Vec<String> = nodes::all().map(node_name).collect();
     let mut found = Vec::new();
     for _ in 0..quiet::TRIES {
+        let from = now();
+        ACTIVITY.take();
         let before: Vec<String> = nodes::all().map(sample).collect();
         tokio::time::sleep(quiet::INTERVAL).await;
         let after: Vec<String> = nodes::all().map(sample).collect();
         let samples = |node: usize| Samples { node: &names[node], before: &before[node], after: &after[node] };
-        found = quiet::violations(&Vec::from_iter(nodes::all().map(samples)), IDLE_CLIENTS)?;
+
+        let broken = quiet::violations(&Vec::from_iter(nodes::all().map(samples)), IDLE_CLIENTS)?;
+        found =
+            broken.into_iter().map(|broken| Finding::new("quiet", broken)).chain(check_retries(from).err()).collect();
         if found.is_empty() {
             break;
         }
     }
-    found.into_iter().for_each(|broken| violation("quiet", broken));
+    found.into_iter().for_each(Finding::report);
     Ok(())
 }

@@ -13,6 +13,7 @@ use gossip_harness::schedule::node_name;
 use gossip_harness::store::Folder;
 use serde::{Deserialize, Serialize};
 
+use crate::inputs::NODES_COMMENT;
 use crate::record::{Event, Record};
 use crate::run::Outcome;
 use crate::world::findings::{Coverage, Finding};
@@ -79,9 +80,9 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
     fn events(items: &[impl Event]) -> impl Iterator<Item = (Millis, String)> {
         items.iter().map(|item| (item.start(), format!("{item:?}")))
     }
-    let Outcome { seed, nodes, extra, evidence, traffic, .. } = outcome;
+    let Outcome { description, evidence, traffic, .. } = outcome;
     let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches } = &evidence.record;
-    let mut lines = vec![(0, format!("seed {seed}: {nodes} nodes, {extra:?}"))];
+    let mut lines = vec![(0, description.clone())];
     for step in outcome.history.iter().filter(|op| !op.is_client()) {
         let error = step.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
         lines.push(((step.time / nanos(1)) as Millis, format!("Fault {} {}{error}", step.f, step.value)));
@@ -126,7 +127,7 @@ pub(crate) fn write(outcome: &Outcome, command: &str, store: &Path) -> Result<Pa
     let mut edn = Vec::new();
     history::write(&mut edn, ops)?;
     folder.write("history.edn", &String::from_utf8(edn)?)?;
-    folder.write("schedule.edn", &schedule.to_edn())?;
+    folder.write("schedule.edn", &format!("{NODES_COMMENT}{}\n{}", outcome.nodes, schedule.to_edn()))?;
     folder.write("trace.txt", &trace(outcome))?;
     folder.write("report.txt", &text(&info, verdict, ops))?;
     folder.write("report.html", &html(&info, verdict, ops, &logs))?;

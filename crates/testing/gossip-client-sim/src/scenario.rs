@@ -1,5 +1,7 @@
 //! Chooses a seed's cluster, load and faults.
 
+use std::ops::Range;
+
 use clap::{CommandFactory, FromArgMatches};
 use gossip_harness::cluster::Tuning;
 use gossip_harness::rng::Stream;
@@ -9,6 +11,7 @@ use gossip_worker::config::{Cli, Settings};
 use crate::inputs::Inputs;
 use crate::world::hosts::WORKERS;
 use crate::world::nodes::{self, FIRST_PORT, Membership};
+use crate::world::stress::{self, Stress};
 use crate::world::time::Millis;
 
 /// When the load and the schedule begin. The cluster has formed by then.
@@ -40,13 +43,27 @@ pub(crate) enum Extra {
     Floods,
 }
 
+/// A load that follows the others, on the recovered cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Experiment {
+    IdleElections,
+    NarrowLink,
+    SlowCommits,
+    Outage,
+}
+
+const EXPERIMENTS: [Experiment; 4] =
+    [Experiment::IdleElections, Experiment::NarrowLink, Experiment::SlowCommits, Experiment::Outage];
+
 #[derive(Debug)]
 pub(crate) struct Scenario {
     pub(crate) seed: u64,
     pub(crate) nodes: usize,
     pub(crate) schedule: Schedule,
-    /// A planned schedule also gets the variants of faults that no step can name.
-    pub(crate) is_planned: bool,
+    pub(crate) stresses: Vec<Stress>,
+    /// The time of [`Stress::Pause`].
+    pub(crate) pause: Range<Millis>,
+    pub(crate) experiment: Option<Experiment>,
     /// No new work starts after this time.
     pub(crate) end: Millis,
     pub(crate) extra: Extra,
@@ -61,23 +78,33 @@ impl Scenario {
         use Extra::{Contract, Floods, LowDisk, Moves, Pool};
         let mut random = Stream::new(seed, "scenario");
         let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 3, 3, 3, 3, 3, 5]));
-        let is_planned = inputs.schedule.is_none();
-        let extras = if is_planned {
-            &[Contract, Contract, Pool, Moves, LowDisk, Floods][..]
-        } else {
-            &[Contract, Contract, Pool]
-        };
-        let extra = *random.pick(extras);
+        let extra = *random.pick(&[Contract, Contract, Pool, Moves, LowDisk, Floods]);
         let planned_length = *random.pick(&PLANNED_LENGTHS);
-        let schedule = inputs.schedule.clone().unwrap_or_else(|| plan(seed, nodes, planned_length, extra, &mut random));
+
+        // Nothing else may depend on the schedule's origin, so that a seed with its own schedule is the same run.
+        let schedule = inputs.schedule.clone().unwrap_or_else(|| plan(seed, nodes, planned_length, extra));
         let last_step = schedule.steps.last().map_or(0, |step| step.at_ms);
-        let length = if is_planned { planned_length } else { planned_length.max(last_step + AFTER_LAST_STEP) };
+        let length = if last_step <= planned_length { planned_length } else { last_step + AFTER_LAST_STEP };
         let end = START + length + if extra == LowDisk { LOW_DISK_TAIL } else { 0 };
+
         let snapshot_entries = *random.pick(&[16, 60, 200, 50_000]);
         // The contract load expects each node to respond itself.
         let forwards = random.chance(50) && extra != Contract;
+
+        let stresses = stress::draw(seed);
+        let pause_start = START + random.between(1_000, planned_length / 2);
+        let pause = pause_start..pause_start + random.between(1_000, planned_length / 2);
+        // Disks that were low on space may still refuse the experiment's run.
+        let has_experiment = random.chance(20) && nodes > 1 && extra != LowDisk;
+        let experiment = has_experiment.then(|| *random.pick(&EXPERIMENTS));
         let mutant = inputs.mutant.clone();
-        Scenario { seed, nodes, schedule, is_planned, end, extra, forwards, snapshot_entries, mutant }
+        Scenario { seed, nodes, schedule, stresses, pause, experiment, end, extra, forwards, snapshot_entries, mutant }
+    }
+
+    /// The first line of the trace.
+    pub(crate) fn describe(&self) -> String {
+        let Scenario { seed, nodes, extra, stresses, experiment, .. } = self;
+        format!("seed {seed}: {nodes} nodes, {extra:?}, {stresses:?}, experiment {experiment:?}")
     }
 
     /// The settings with which a node starts now.
@@ -127,7 +154,8 @@ fn parse(flags: Vec<String>) -> Settings {
     command.node.settings().expect("the simulation's flags are valid")
 }
 
-fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra, random: &mut Stream) -> Schedule {
+fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra) -> Schedule {
+    let mut random = Stream::new(seed, "plan");
     let fits = |nemesis: &Nemesis| *nemesis != Nemesis::None && nemesis.min_nodes() <= nodes;
     let mut choices: Vec<Nemesis> = Nemesis::matrix().filter(fits).collect();
     // Only a power loss shows a missing sync.

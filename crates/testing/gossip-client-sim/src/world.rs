@@ -11,5 +11,6 @@ pub(crate) mod nodes;
 pub(crate) mod outages;
 pub(crate) mod random;
 pub(crate) mod sockets;
+pub(crate) mod stress;
 pub(crate) mod telemetry;
 pub(crate) mod time;

@@ -50,6 +50,7 @@ fn a_seed_repeats_exactly_even_with_more_logging() {
     for seed in 1..=3 {
         let first = folder.run(0, &format!("replay --seed {seed}"));
         let second = folder.run(0, &format!("replay --seed {seed} --debug"));
+        assert!(second.contains("sends MsgAppend") && second.contains("synced"));
         let repeated = || second.lines().filter(|line| !line.contains(" DEBUG "));
         let difference = first.lines().zip(repeated()).find(|(a, b)| a != b);
         assert!(first.lines().eq(repeated()), "seed {seed}: {difference:#?}");
@@ -75,6 +76,21 @@ fn a_search_under_a_schedule_ends_with_a_report_and_a_command_that_fails_alike()
     let read = |file| fs::read_to_string(folder.0.path().join(report).with_file_name(file)).expect(file);
     assert!(read("report.txt").lines().any(|row| row.contains("Durability (S8)") && row.contains("FAIL")));
     assert!(read("n1.log").contains("starting"));
+}
+
+#[test]
+fn a_seed_with_a_copy_of_its_own_schedule_is_the_same_run() {
+    let folder = Folder::new();
+    for (seed, nodes) in [(1, 3), (2, 5)] {
+        let replay = format!("replay --seed {seed} --mutant ack-before-sync");
+        let planned = folder.run(1, &format!("{replay} --nodes {nodes}"));
+        assert!(planned.contains(" VIOLATION S8: n"), "the trace names the node");
+
+        fs::copy(folder.0.path().join("store/latest/schedule.edn"), folder.0.path().join("copy.edn")).expect("a copy");
+        let repeated = folder.run(1, &format!("{replay} --schedule copy.edn"));
+        let trace = |output: &str| output.split_once("\nVIOLATION").map(|(trace, _)| trace.to_owned());
+        assert!(trace(&planned) == trace(&repeated), "seed {seed}");
+    }
 }
 
 #[test]

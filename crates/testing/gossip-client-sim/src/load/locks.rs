@@ -1,24 +1,52 @@
 //! Workers that wait for locks, hold them, and sometimes stop waiting.
 
 use futures::future::join_all;
-use gossip_client::LeaseOptions;
+use gossip_client::{Client, LeaseOptions, Options};
 use tokio::time::timeout;
 
 use super::calls::{Caller, NEVER, call_timeout};
 use crate::record::{HoldEnd, LockCall, guard_name};
 use crate::world::random::{chance, pick, within};
+use crate::world::stress::Stress;
 use crate::world::time::{Millis, duration, now, sleep};
 
 const TASKS: usize = 2;
+const BURST: usize = 24;
 
 pub(super) async fn run(caller: &Caller) {
     let task = async |task| {
         for round in (0..).take_while(|_| !caller.shared.is_over()) {
-            sleep(within(10, 600)).await;
+            caller.shared.rest(within(10, 600)).await;
             use_lock(caller, format!("{}-{task}-{round}", guard_name(caller.worker))).await;
         }
     };
-    join_all((0..TASKS).map(task)).await;
+    futures::join!(join_all((0..TASKS).map(task)), burst(caller), call_impatiently(caller));
+}
+
+async fn burst(caller: &Caller) {
+    if caller.worker == 1 && Stress::Bursts.is_on() {
+        caller.shared.rest(within(0, 7_000)).await;
+        Stress::Bursts.count(1);
+        join_all((0..BURST).map(|number| use_lock(caller, format!("{}-burst-{number}", guard_name(caller.worker)))))
+            .await;
+    }
+}
+
+/// Most of these calls fail, although they take effect. The client must find their leases, and release them.
+async fn call_impatiently(caller: &Caller) {
+    if caller.worker != 2 {
+        return;
+    }
+    let deadline = duration(within(20, 50));
+    let options = Options { deadline, attempt: deadline, ..Options::tenant("locks") };
+    let client = Client::lazy(caller.client.endpoints().to_vec(), options).expect("the addresses are valid");
+
+    for round in (0..).take_while(|_| Stress::ImpatientCalls.is_on()) {
+        Stress::ImpatientCalls.count(1);
+        let holder = format!("{}-impatient-{round}", guard_name(caller.worker));
+        let _ = client.lock_with("impatient", &holder, LeaseOptions::default()).await;
+        caller.shared.rest(within(10, 2_000)).await;
+    }
 }
 
 async fn use_lock(caller: &Caller, holder: String) {

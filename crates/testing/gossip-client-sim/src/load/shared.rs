@@ -9,6 +9,8 @@ use tokio::sync::watch;
 use crate::record::Record;
 use crate::scenario::Scenario;
 use crate::world::hosts::WORKERS;
+use crate::world::stress::Stress;
+use crate::world::time::{Millis, now, sleep, sleep_until};
 
 pub(crate) struct Shared {
     pub(crate) scenario: Scenario,
@@ -44,6 +46,15 @@ impl Shared {
     pub(super) async fn ended(&self) {
         // The sender is never dropped.
         let _ = self.over.subscribe().wait_for(|is_over| *is_over).await;
+    }
+
+    /// Sleeps between two pieces of work, and through the pause of the whole load.
+    pub(super) async fn rest(&self, time: Millis) {
+        sleep(time).await;
+        if Stress::Pause.is_on() && self.scenario.pause.contains(&now()) {
+            Stress::Pause.count(1);
+            sleep_until(self.scenario.pause.end).await;
+        }
     }
 
     /// Cancels `work` when the load ends.

@@ -21,7 +21,7 @@ use crate::world::findings::{Finding, count};
 use crate::world::log::LOG;
 use crate::world::nodes;
 use crate::world::random::within;
-use crate::world::time::{now, sleep};
+use crate::world::time::now;
 
 const TENANT: &str = "stubs";
 
@@ -42,7 +42,7 @@ pub(crate) async fn run(shared: &Rc<Shared>, client: &Client) {
         while !shared.is_over() {
             spawn_local(stub.clone().read());
             spawn_local(stub.clone().write());
-            sleep(within(10, 1_200)).await;
+            shared.rest(within(10, 1_200)).await;
         }
     };
     futures::join!(join_all(stubs.iter().map(read_and_write)), watch_short_runs(shared, client, &stubs));
@@ -55,7 +55,7 @@ async fn watch_short_runs(shared: &Shared, client: &Client, stubs: &[Stub]) {
         if client.create_run(client.op_id(), &run, Vec::new()).await.is_ok() {
             stubs.iter().for_each(|stub| drop(spawn_local(stub.clone().watch(run.clone()))));
         }
-        sleep(within(100, 1_000)).await;
+        shared.rest(within(100, 1_000)).await;
         while client.cancel_run(client.op_id(), &run, "over").await.is_err_and(|error| error.is_passing()) {}
     }
 }

@@ -75,7 +75,7 @@ impl Worker {
             if let Some(run) = current {
                 task(self, &run).await;
             }
-            sleep(within(10, 400)).await;
+            self.caller.shared.rest(within(10, 400)).await;
         }
     }
 
@@ -122,7 +122,7 @@ impl Worker {
         let from = now();
         let checkpoints = async {
             loop {
-                sleep(within(10, length / 2)).await;
+                self.caller.shared.rest(within(10, length / 2)).await;
                 let to = next_cursor(guard.grant());
                 let mutation = write(guard.lease(), Write::Checkpoint(cursor(&to)));
                 let _ = self.caller.call(run, mutation, async |op| guard.checkpoint(op, to.clone()).await).await;

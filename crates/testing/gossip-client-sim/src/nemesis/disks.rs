@@ -17,12 +17,16 @@ fn disk_random() -> Rng {
 }
 
 /// A write and its sync are one step of a task. So the disks stop a few operations ahead, which may be inside a write.
-pub(super) async fn lose_power(hit: &[usize]) {
+pub(super) async fn interrupt_writes(hit: &[usize]) {
     for &node in hit {
         nodes::with(node, Node::expect_failure);
         nodes::with(node, |node| node.disk.fail_after(within(0, 4), Failure::Crash));
     }
     sleep(2 * TICK).await;
+}
+
+pub(super) async fn lose_power(hit: &[usize]) {
+    interrupt_writes(hit).await;
     let faults = FaultSet::of(&Fault::POWER_LOSS);
     for &node in hit {
         nodes::kill(node);
@@ -30,9 +34,9 @@ pub(super) async fn lose_power(hit: &[usize]) {
     }
 }
 
-/// Corrupts a node's data, or with `may_fail` sometimes fails an operation instead. Returns a description.
-pub(super) async fn damage(node: usize, may_fail: bool) -> &'static str {
-    let kind = if may_fail { index(4) } else { 0 };
+/// Corrupts a node's data, or fails an operation instead. Returns a description.
+pub(super) async fn damage(node: usize) -> &'static str {
+    let kind = index(4);
     if kind == 0 {
         nodes::kill(node);
     }

@@ -9,9 +9,10 @@ use crate::world::findings::Finding;
 use crate::world::hosts::Host;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FILE_LIMIT};
-use crate::world::random::chance;
+use crate::world::random::{chance, pick, within};
 use crate::world::sockets;
-use crate::world::time::{Millis, wait_for};
+use crate::world::stress::Stress;
+use crate::world::time::{Millis, sleep, sleep_until, wait_for};
 
 /// The preface of HTTP/2, and an empty SETTINGS frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -24,12 +25,55 @@ pub(super) fn start_partition(shape: &PartitionShape, how: LinkFault) {
     }
 }
 
-pub(super) fn stop_partition() {
-    let resets = chance(50);
-    for ((from, to), how) in LINK_FAULTS.with_borrow_mut(|faults| std::mem::take(&mut faults.peers)) {
-        if resets && how == LinkFault::Drop {
-            sockets::reset(Host::Node(from), Host::Node(to));
+/// What happens to the connections of a link when its cut ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Retransmit,
+    Reset,
+    StayDead,
+}
+
+impl Ending {
+    fn draw() -> Self {
+        if Stress::DeadConnections.is_on() && chance(75) {
+            return Ending::StayDead;
         }
+        pick(&[Ending::Retransmit, Ending::Reset])
+    }
+
+    fn apply(self, from: Host, to: Host) {
+        match self {
+            Ending::Retransmit => {}
+            // The operator's stubs have no timeouts, and would wait for ever.
+            Ending::StayDead if from != Host::Operator => sockets::silence(from, to),
+            Ending::StayDead | Ending::Reset => sockets::reset(from, to),
+        }
+    }
+}
+
+pub(super) async fn stop_partition(started: Millis) {
+    let mut cut = LINK_FAULTS.with_borrow_mut(|faults| std::mem::take(&mut faults.peers));
+    cut.retain(|_, how| *how == LinkFault::Drop);
+    let ending = Ending::draw();
+    cut.keys().for_each(|(from, to)| ending.apply(Host::Node(*from), Host::Node(*to)));
+
+    // For the nodes, and so in the history, the fault lasts until they can know that a connection is dead.
+    if ending == Ending::StayDead && !cut.is_empty() {
+        sleep_until(started + sockets::DETECTION).await;
+    }
+}
+
+pub(super) fn reconnect_workers() {
+    for worker in LINK_FAULTS.with_borrow_mut(|faults| std::mem::take(&mut faults.isolated)) {
+        let ending = Ending::draw();
+        nodes::all().for_each(|node| ending.apply(Host::Worker(worker), Host::Node(node)));
+    }
+}
+
+pub(super) async fn stall_connections() {
+    while Stress::StalledConnections.is_on() {
+        sockets::stall_one(pick(&[20, 50, 200]));
+        sleep(within(10, 500)).await;
     }
 }
 
@@ -46,8 +90,9 @@ pub(super) fn start_client_fault(node: usize, fault: ClientFault, floods: bool) 
 pub(super) fn stop_client_faults() {
     LINK_FAULTS.with_borrow_mut(|faults| faults.flooded.clear());
     for (node, fault) in LINK_FAULTS.with_borrow_mut(|faults| std::mem::take(&mut faults.clients)) {
-        if matches!(fault, ClientFault::Hang | ClientFault::LoseAnswers) && chance(50) {
-            Host::clients().for_each(|client| sockets::reset(client, Host::Node(node)));
+        if matches!(fault, ClientFault::Hang | ClientFault::LoseAnswers) {
+            let ending = Ending::draw();
+            Host::clients().for_each(|client| ending.apply(client, Host::Node(node)));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use gossip_harness::schedule::node_name;
 use tokio::runtime::{Handle, Id};
@@ -33,6 +34,11 @@ impl Host {
             Host::Worker(worker) => format!("w{worker}"),
             Host::Operator => "operator".into(),
         }
+    }
+
+    pub(super) fn at(address: IpAddr) -> Host {
+        let mut all = Host::clients().chain((0..).map(Host::Node));
+        all.find(|host| turmoil::lookup(host.name()) == address).expect("each address belongs to a host")
     }
 
     /// Records that the current runtime is this host's.

@@ -48,6 +48,13 @@ pub(crate) struct Log {
     pub(crate) difference: Option<Finding>,
 }
 
+impl Log {
+    /// The number of mutations that reached any node, including retries.
+    pub(crate) fn requests_since(&self, from: Millis) -> usize {
+        self.attempts.values().flat_map(|attempts| &attempts.received).filter(|at| **at >= from).count()
+    }
+}
+
 pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome: &Outcome, effect: u64) {
     LOG.with_borrow_mut(|log| {
         let took_effect = effect == index;

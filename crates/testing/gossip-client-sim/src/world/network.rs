@@ -10,10 +10,23 @@ use gossip_harness::schedule::{ClientFault, LinkFault};
 use turmoil::{Protocol, Segment, Sim};
 
 use super::hosts::Host;
-use super::time::{Millis, is_paused, now};
+use super::time::{Millis, NEXT_STEP, is_paused, now};
 
 thread_local! {
     pub(crate) static LINK_FAULTS: RefCell<LinkFaults> = RefCell::default();
+    /// Until when a single connection between two hosts may delay their calls.
+    static DISTURBED: RefCell<BTreeMap<(Host, Host), Millis>> = RefCell::default();
+}
+
+pub(super) fn note_disturbance(a: Host, b: Host, length: Millis) {
+    DISTURBED.with_borrow_mut(|all| {
+        let until = all.entry((a.min(b), a.max(b))).or_default();
+        *until = (now() + length).max(*until);
+    });
+}
+
+fn is_disturbed(a: Host, b: Host) -> bool {
+    DISTURBED.with_borrow(|all| all.get(&(a.min(b), a.max(b))).is_some_and(|until| NEXT_STEP.get() <= *until))
 }
 
 /// The active faults of links.
@@ -23,6 +36,8 @@ pub(crate) struct LinkFaults {
     pub(crate) peers: BTreeMap<(usize, usize), LinkFault>,
     /// The bytes per second of every link between nodes.
     pub(crate) bandwidth: Option<u64>,
+    /// The bytes per second from the operator to each node.
+    pub(crate) operator_bandwidth: Option<u64>,
     /// By node.
     pub(crate) clients: BTreeMap<usize, ClientFault>,
     /// The nodes whose clients may get no connection.
@@ -32,7 +47,7 @@ pub(crate) struct LinkFaults {
 }
 
 impl LinkFaults {
-    fn between(&self, from: Host, to: Host) -> Option<LinkFault> {
+    pub(super) fn between(&self, from: Host, to: Host) -> Option<LinkFault> {
         let is_silent = |host| match host {
             Host::Node(node) => is_paused(node),
             Host::Worker(worker) => self.isolated.contains(&worker),
@@ -51,6 +66,9 @@ impl LinkFaults {
                 ClientFault::DelayAnswers { millis } => Some(LinkFault::Delay { millis }),
                 ClientFault::Duplicate => None,
             },
+            (Host::Operator, _) if self.operator_bandwidth.is_some() => {
+                self.operator_bandwidth.map(|bytes_per_second| LinkFault::Throttle { bytes_per_second })
+            }
             (_, Host::Node(node)) => (self.clients.get(&node) == Some(&ClientFault::Hang)).then_some(LinkFault::Drop),
             _ => None,
         }
@@ -142,7 +160,7 @@ impl Network {
 
     /// Whether packets pass in both directions without delay.
     pub(super) fn connects(&self, a: Host, b: Host) -> bool {
-        a == b || [(a, b), (b, a)].iter().all(|ends| self.links[ends].fault.is_none())
+        a == b || [(a, b), (b, a)].iter().all(|ends| self.links[ends].fault.is_none()) && !is_disturbed(a, b)
     }
 
     /// A hash of the time, the addresses and the bytes of every packet so far.

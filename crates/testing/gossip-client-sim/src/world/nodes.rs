@@ -26,7 +26,8 @@ use turmoil::Sim;
 
 use super::findings::violation;
 use super::hosts::{self, Host};
-use super::random::{bits, within};
+use super::random::{bits, pick, within};
+use super::stress::Stress;
 use super::time::{Millis, NodeClock, is_paused, now, sleep, wait_for};
 use super::{log, sockets};
 
@@ -249,6 +250,19 @@ impl Machine for CurrentMachine {
         Box::pin(async move {
             sleep(delay + within(1, LONGEST_USUAL_SYNC)).await;
             wait_for(Millis::MAX, || !is_paused(node)).await;
+        })
+    }
+
+    fn schedule_thread(&self, has_low_priority: bool) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if Stress::SlowThreads.is_on() {
+                Stress::SlowThreads.count(1);
+                sleep(within(0, 100)).await;
+                if has_low_priority {
+                    // A new node needs the leader's snapshot, and guarantee A2 does not allow for a slow one.
+                    wait_for(within(0, pick(&[500, 8_000])), || leader() == Some(current())).await;
+                }
+            }
         })
     }
 

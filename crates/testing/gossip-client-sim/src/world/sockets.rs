@@ -1,32 +1,84 @@
-//! turmoil's sockets, with a list of the open connections, so that they can be counted and reset.
+//! turmoil's sockets, with a list of the open connections, so that they can be counted and have faults of their own.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures::task::AtomicWaker;
+use gossip_harness::schedule::LinkFault;
 use gossip_tls::tcp::{Pending, Socket, TcpStream};
 use gossip_worker::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net;
 
 use super::hosts::Host;
+use super::network::{LINK_FAULTS, note_disturbance};
+use super::random::index;
+use super::stress::Stress;
+use super::time::{Millis, now};
+
+/// The time in which a host must stop using a dead connection. The nodes' own timeout is 2.5 s.
+pub(crate) const DETECTION: Millis = 3_000;
+const SMALL_BUFFER: usize = 256;
+const SEGMENT: usize = 536;
 
 thread_local! {
     static OPEN: RefCell<Vec<Weak<Control>>> = RefCell::default();
+    /// The tasks that try their socket again in the next step.
+    static BLOCKED: RefCell<Vec<Waker>> = RefCell::default();
+    pub(crate) static ACTIVITY: RefCell<BTreeMap<Host, Activity>> = RefCell::default();
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Activity {
+    pub(crate) connections: usize,
+    pub(crate) writes: usize,
 }
 
 #[derive(Debug)]
 struct Control {
-    local: IpAddr,
-    peer: IpAddr,
-    is_reset: AtomicBool,
+    local: Host,
+    peer: Host,
+    is_accepted: bool,
+    state: Mutex<State>,
     reader: AtomicWaker,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Open,
+    /// It receives nothing until this time.
+    Stalled(Millis),
+    /// It receives nothing, not even a close, and its writes are lost.
+    Dead {
+        since: Millis,
+        was_used: bool,
+    },
+    Reset,
+}
+
+impl Control {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("a run ends with its first panic")
+    }
+
+    fn is_between(&self, a: Host, b: Host) -> bool {
+        [(a, b), (b, a)].contains(&(self.local, self.peer))
+    }
+
+    fn works(&self) -> bool {
+        matches!(*self.state(), State::Open | State::Stalled(_))
+    }
+
+    fn reset(&self) {
+        *self.state() = State::Reset;
+        self.reader.wake();
+    }
 }
 
 /// One end of a connection.
@@ -34,48 +86,87 @@ struct Control {
 struct Connection {
     stream: Mutex<net::TcpStream>,
     control: Arc<Control>,
+    /// The bytes that were written since the link was cut.
+    unsent: usize,
 }
 
-fn open_connections(host: Host) -> Vec<Arc<Control>> {
-    let address = turmoil::lookup(host.name());
+fn open_ends(is_wanted: impl Fn(&Control) -> bool) -> Vec<Arc<Control>> {
     OPEN.with_borrow_mut(|open| {
         open.retain(|control| control.strong_count() > 0);
-        open.iter().filter_map(Weak::upgrade).filter(|control| control.local == address).collect()
+        open.iter().filter_map(Weak::upgrade).filter(|control| is_wanted(control)).collect()
     })
 }
 
 pub(crate) fn open_count(host: Host) -> usize {
-    open_connections(host).len()
+    open_ends(|end| end.local == host).len()
+}
+
+pub(crate) fn step() {
+    BLOCKED.take().into_iter().for_each(Waker::wake);
 }
 
 /// Resets the connections between two hosts. Their data that is under way is lost.
 pub(crate) fn reset(a: Host, b: Host) {
-    for (host, other) in [(a, b), (b, a)] {
-        let peer = turmoil::lookup(other.name());
-        for control in open_connections(host).iter().filter(|control| control.peer == peer) {
-            control.is_reset.store(true, Ordering::Relaxed);
-            control.reader.wake();
-        }
+    open_ends(|end| end.is_between(a, b)).iter().for_each(|end| end.reset());
+}
+
+/// The open connections between two hosts deliver nothing more. New ones work.
+pub(crate) fn silence(a: Host, b: Host) {
+    for end in open_ends(|end| end.is_between(a, b) && end.works()) {
+        *end.state() = State::Dead { since: now(), was_used: false };
+        note_disturbance(a, b, DETECTION);
+        Stress::DeadConnections.count(1);
+    }
+}
+
+/// The dead connection that a node has accepted and kept for longest: since when, and that node.
+pub(crate) fn oldest_dead() -> Option<(Millis, Host)> {
+    let dead_since = |end: Arc<Control>| match *end.state() {
+        State::Dead { since, .. } => Some((since, end.local)),
+        _ => None,
+    };
+    open_ends(|end| end.is_accepted).into_iter().filter_map(dead_since).min()
+}
+
+pub(crate) fn reset_dead() {
+    open_ends(|end| !end.works()).iter().for_each(|end| end.reset());
+}
+
+/// Delays one direction of a random connection, as a lost packet does.
+pub(crate) fn stall_one(length: Millis) {
+    let ends = open_ends(Control::works);
+    if !ends.is_empty() {
+        let end = &ends[index(ends.len())];
+        *end.state() = State::Stalled(now() + length);
+        note_disturbance(end.local, end.peer, length);
+        Stress::StalledConnections.count(1);
     }
 }
 
 pub(crate) async fn connect(host: String, port: u16) -> io::Result<TcpStream> {
-    register(net::TcpStream::connect((host.as_str(), port)).await?)
+    register(net::TcpStream::connect((host.as_str(), port)).await?, false)
 }
 
 pub(super) async fn listen(address: SocketAddr) -> io::Result<Box<dyn Listener>> {
     Ok(Box::new(Port(net::TcpListener::bind(address).await?)))
 }
 
-fn register(stream: net::TcpStream) -> io::Result<TcpStream> {
+fn register(stream: net::TcpStream, is_accepted: bool) -> io::Result<TcpStream> {
     let control = Arc::new(Control {
-        local: stream.local_addr()?.ip(),
-        peer: stream.peer_addr()?.ip(),
-        is_reset: AtomicBool::new(false),
+        local: Host::at(stream.local_addr()?.ip()),
+        peer: Host::at(stream.peer_addr()?.ip()),
+        is_accepted,
+        state: Mutex::new(State::Open),
         reader: AtomicWaker::new(),
     });
     OPEN.with_borrow_mut(|open| open.push(Arc::downgrade(&control)));
-    Ok(Box::new(Connection { stream: Mutex::new(stream), control }))
+    ACTIVITY.with_borrow_mut(|all| all.entry(control.local).or_default().connections += usize::from(!is_accepted));
+    Ok(Box::new(Connection { stream: Mutex::new(stream), control, unsent: 0 }))
+}
+
+fn retry_in_next_step<T>(cx: &Context<'_>) -> Poll<T> {
+    BLOCKED.with_borrow_mut(|blocked| blocked.push(cx.waker().clone()));
+    Poll::Pending
 }
 
 struct Port(net::TcpListener);
@@ -84,23 +175,51 @@ impl Listener for Port {
     fn accept(&self) -> Pending<'_, (TcpStream, SocketAddr)> {
         Box::pin(async {
             let (stream, from) = self.0.accept().await?;
-            Ok((register(stream)?, from))
+            Ok((register(stream, true)?, from))
         })
     }
 }
 
 impl Connection {
     fn poll<T>(&self, operation: impl FnOnce(Pin<&mut net::TcpStream>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if self.control.is_reset.load(Ordering::Relaxed) {
+        if matches!(*self.control.state(), State::Reset) {
             return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
         }
         operation(Pin::new(&mut self.stream.lock().expect("a run ends with its first panic")))
+    }
+
+    fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {
+        self.control.reader.register(cx.waker());
+        match *self.control.state() {
+            State::Stalled(until) if now() < until => retry_in_next_step(cx),
+            State::Dead { .. } => Poll::Pending,
+            _ => Poll::Ready(()),
+        }
+    }
+
+    /// Returns whether the socket's buffer takes these bytes.
+    fn reserve(&mut self, bytes: usize) -> bool {
+        let fault = || LINK_FAULTS.with_borrow(|faults| faults.between(self.control.local, self.control.peer));
+        if !(Stress::SmallSocketBuffers.is_on() && self.control.works() && fault() == Some(LinkFault::Drop)) {
+            self.unsent = 0;
+            return true;
+        }
+
+        let has_room = self.unsent < SMALL_BUFFER;
+        if has_room {
+            self.unsent += bytes;
+            Stress::SmallSocketBuffers.count((self.unsent >= SMALL_BUFFER).into());
+        }
+        has_room
     }
 }
 
 impl Socket for Connection {
     fn peek<'a>(&'a self, buffer: &'a mut [u8]) -> Pending<'a, usize> {
-        Box::pin(poll_fn(move |cx| self.poll(|mut stream| stream.poll_peek(cx, &mut ReadBuf::new(buffer)))))
+        Box::pin(poll_fn(move |cx| {
+            ready!(self.poll_readable(cx));
+            self.poll(|mut stream| stream.poll_peek(cx, &mut ReadBuf::new(buffer)))
+        }))
     }
 
     fn set_nodelay(&self, _: bool) -> io::Result<()> {
@@ -110,14 +229,31 @@ impl Socket for Connection {
 
 impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.control.reader.register(cx.waker());
+        ready!(self.poll_readable(cx));
         self.poll(|stream| stream.poll_read(cx, buffer))
     }
 }
 
 impl AsyncWrite for Connection {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll(|stream| stream.poll_write(cx, bytes))
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if !self.reserve(bytes.len()) {
+            return retry_in_next_step(cx);
+        }
+
+        let Control { local, peer, is_accepted, .. } = *self.control;
+        ACTIVITY.with_borrow_mut(|all| all.entry(local).or_default().writes += 1);
+        if let State::Dead { was_used, .. } = &mut *self.control.state() {
+            // A caller cannot know that an idle connection is dead before it uses it.
+            if !std::mem::replace(was_used, true) && !is_accepted {
+                note_disturbance(local, peer, DETECTION);
+            }
+            return Poll::Ready(Ok(bytes.len()));
+        }
+
+        // A write arrives as one packet, which would take seconds on the operator's narrow link.
+        let is_narrow = LINK_FAULTS.with_borrow(|faults| faults.operator_bandwidth.is_some());
+        let length = if is_narrow { bytes.len().min(SEGMENT) } else { bytes.len() };
+        self.poll(|stream| stream.poll_write(cx, &bytes[..length]))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,0 +1,95 @@
+//! Clients that open a stream, stop reading it, and then continue or leave. Nothing may be missing from a stream that
+//! ends without an error. The other checks notice if such a client delays others, or leaks memory.
+
+use futures::TryStreamExt;
+use gossip_client::OpId;
+use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
+use gossip_proto::v1::pipeline_request::Call;
+use gossip_proto::v1::pipeline_service_client::PipelineServiceClient;
+use gossip_proto::v1::run_service_client::RunServiceClient;
+use gossip_proto::v1::{BackupRequest, ClaimRequest, PipelineRequest, RunStatus, WatchRunRequest};
+use gossip_tls::Dialer;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Response, Streaming};
+
+use super::shared::Shared;
+use crate::record::RECORDED_TENANT;
+use crate::scenario::Extra;
+use crate::world::findings::{Checked, ensure};
+use crate::world::nodes;
+use crate::world::random::{chance, index, within};
+use crate::world::stress::Stress;
+use crate::world::time::sleep;
+
+/// The bytes that a node may send on a stream before its client reads them.
+const WINDOW: u32 = 256;
+const PIPELINED_CALLS: u64 = 8;
+
+pub(crate) async fn run(shared: &Shared) {
+    futures::join!(repeat(shared, watch), repeat(shared, pipeline), repeat(shared, backup));
+}
+
+/// `read` returns `None` if its stream did not end normally.
+async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Channel) -> Option<Checked>) {
+    while Stress::SlowReaders.is_on() {
+        shared.rest(within(100, 2_000)).await;
+        let node = index(shared.scenario.nodes);
+        let endpoint = Endpoint::from_shared(format!("http://{}", nodes::address(node))).expect("a valid address");
+        let channel = Dialer::default().connect_lazy(&endpoint.initial_stream_window_size(WINDOW));
+
+        if let Some(Some(Err(finding))) = shared.until_over(read(shared, channel)).await {
+            finding.on_node(node).report();
+        }
+    }
+}
+
+async fn read_late<T>(response: Response<Streaming<T>>) -> Option<Vec<T>> {
+    Stress::SlowReaders.count(1);
+    sleep(within(100, 8_000)).await;
+    if chance(30) {
+        return None;
+    }
+    response.into_inner().try_collect().await.ok()
+}
+
+async fn watch(shared: &Shared, channel: Channel) -> Option<Checked> {
+    let run = shared.current_run.borrow().clone()?;
+    let request = WatchRunRequest { tenant: RECORDED_TENANT.into(), run };
+    let responses = read_late(RunServiceClient::new(channel).watch_run(request).await.ok()?).await?;
+
+    let changes: Vec<_> = responses.into_iter().filter_map(|response| response.run).collect();
+    let is_ordered = changes.is_sorted_by(|a, b| a.changed_at < b.changed_at);
+    let has_end = changes.last().is_some_and(|run| run.status() == RunStatus::Cancelled);
+    Some(ensure(is_ordered && has_end, "reader", || format!("a watch ended after the changes {changes:?}")))
+}
+
+async fn pipeline(_: &Shared, channel: Channel) -> Option<Checked> {
+    let claim = || ClaimRequest {
+        tenant: "readers".into(),
+        run: "absent".into(),
+        op_id: OpId::random().to_string(),
+        worker: "reader".into(),
+        lease_ms: 1_000,
+        wait_ms: 0,
+    };
+    let calls = (0..PIPELINED_CALLS).map(move |id| PipelineRequest { id, call: Some(Call::Claim(claim())) });
+    let responses =
+        read_late(PipelineServiceClient::new(channel).pipeline(futures::stream::iter(calls)).await.ok()?).await?;
+
+    let mut ids: Vec<u64> = responses.iter().map(|response| response.id).collect();
+    ids.sort_unstable();
+    Some(ensure(ids.iter().copied().eq(0..PIPELINED_CALLS), "reader", || format!("a pipeline answered only {ids:?}")))
+}
+
+async fn backup(shared: &Shared, channel: Channel) -> Option<Checked> {
+    // A node makes one backup at a time, and the contract load expects its own to succeed.
+    if shared.scenario.extra == Extra::Contract {
+        return None;
+    }
+    let responses = read_late(ClusterServiceClient::new(channel).backup(BackupRequest::default()).await.ok()?).await?;
+
+    let mut check = gossip_common::backup::Check::default();
+    responses.iter().for_each(|response| check.feed(&response.piece));
+    let error = check.end().err();
+    Some(ensure(error.is_none(), "reader", || format!("a backup cannot be read: {error:?}")))
+}
