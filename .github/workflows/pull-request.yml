@@ -85,6 +85,12 @@ jobs:
       - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make sim
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: gossip-sim
+          retention-days: 7
+          path: target/release/gossip-sim
 
   maelstrom:
     runs-on: ubuntu-24.04

@@ -1,8 +1,10 @@
 //! Runs the simulator sweeps.
 
+use std::fs;
+use std::path::Path;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use gossip_check::judge::Validity;
 use serde::Deserialize;
 
@@ -14,6 +16,7 @@ use crate::settings::{Settings, Tier};
 use crate::{plan, programs};
 
 const PROGRAM: &str = "target/release/gossip-sim";
+const CLIENT_PROGRAM: &str = "target/client-sim/release/gossip-client-sim";
 
 /// The result file of `gossip-sim sweep`.
 #[derive(Debug, Deserialize)]
@@ -65,7 +68,17 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
         seed,
         seconds: Some(started.elapsed().as_secs()),
         ..Row::new(Tier::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)
-    })
+    })?;
+    keep_after_failure(CLIENT_PROGRAM, exit, &record.settings.out)
+}
+
+/// Copies the program of a failed sweep into the results, so that a replay needs no build.
+fn keep_after_failure(program: &str, exit: Exit, out: &Path) -> Result<()> {
+    if matches!(exit, Exit(Some(1 | 2))) {
+        let copy = out.join(Path::new(program).file_name().expect("the path names a file"));
+        fs::copy(program, &copy).with_context(|| format!("writing {}", copy.display()))?;
+    }
+    Ok(())
 }
 
 fn sweep_seconds(settings: &Settings) -> u64 {
@@ -85,6 +98,7 @@ fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
     merge_coverage(&mut jobs);
     for Job { exit, log, levels } in jobs {
         record.add_result(Tier::Simulation, exit, &log, levels.map(|levels| levels.into_iter().map(row).collect()))?;
+        keep_after_failure(PROGRAM, exit, &settings.out)?;
     }
     all_started
 }

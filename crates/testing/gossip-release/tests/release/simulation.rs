@@ -92,5 +92,6 @@ fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
         checkout.expect(code, "tools/nightly simulation");
         checkout
             .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 1200'"));
+        checkout.expect(code, "out/gossip-client-sim");
     }
 }
