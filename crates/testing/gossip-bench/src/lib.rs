@@ -13,6 +13,7 @@ mod gossip_table;
 mod http;
 mod job;
 mod judge;
+mod leases;
 mod link;
 mod load;
 mod locks;
@@ -151,6 +152,8 @@ enum Benchmark {
     Failover,
     /// The longest outage under each kind of fault, against etcd
     Outages,
+    /// The leases that clients lose with very many of them, a killed leader or a slow link
+    Leases,
     /// Lock handoffs, against etcd
     Locks,
     /// The time and the moves that a pool needs to balance
@@ -255,6 +258,9 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
             systems.contains(&System::Etcd),
         )
         .await?;
+    }
+    if wanted(Benchmark::Leases) {
+        leases::print().await?;
     }
     if wanted(Benchmark::Locks) {
         locks::print(time, options.rounds, systems.contains(&System::Etcd)).await?;
