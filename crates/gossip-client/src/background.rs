@@ -9,15 +9,15 @@ use tokio::runtime::{Builder, Handle};
 /// The thread's runtime, which starts on first use. It is `None` in a simulation, and while the system refuses another
 /// thread. The caller's runtime is used then.
 pub(crate) fn runtime() -> Option<Handle> {
+    if cfg!(feature = "unstable-simulation") { None } else { runtime_of(process::id()) }
+}
+
+fn runtime_of(process: u32) -> Option<Handle> {
     /// It has the process id, because a forked child inherits the handle, but not the thread.
     static RUNTIME: Mutex<Option<(u32, Handle)>> = Mutex::new(None);
-    if cfg!(feature = "unstable-simulation") {
-        return None;
-    }
-
     let mut runtime = RUNTIME.lock().unwrap_or_else(PoisonError::into_inner);
-    if runtime.as_ref().is_none_or(|(process, _)| *process != process::id()) {
-        *runtime = Some((process::id(), start()?));
+    if runtime.as_ref().is_none_or(|(owner, _)| *owner != process) {
+        *runtime = Some((process, start()?));
     }
     runtime.as_ref().map(|(_, handle)| handle.clone())
 }
@@ -32,4 +32,16 @@ fn start() -> Option<Handle> {
     };
     thread::Builder::new().name("gossip-leases".into()).spawn(run).ok()?;
     handle.recv().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forked_child_starts_its_own_thread_once() {
+        let [parent, child, child_again] = [1, 2, 2].map(|process| runtime_of(process).unwrap().id());
+        assert_ne!(parent, child);
+        assert_eq!(child, child_again);
+    }
 }

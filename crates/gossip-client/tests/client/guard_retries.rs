@@ -58,3 +58,16 @@ async fn an_unanswered_release_does_not_prevent_the_next_one() {
     };
     timeout(Duration::from_secs(20), both_sent).await.expect("a lease was not released");
 }
+
+#[tokio::test]
+async fn an_abandoned_claim_is_released_although_commits_outlast_the_callers_deadline() {
+    let node = Node::start(vec![]).await;
+    let deadline = Duration::from_millis(200);
+    node.then(Reply::Slow(2 * deadline));
+    let impatient = Options { deadline, attempt: deadline, ..Options::default() };
+    let client = Client::lazy(vec![node.address.clone()], impatient).unwrap();
+
+    // On a busy machine, the first attempts may not even connect.
+    while LeaseGuard::claim(&client, "r", "w", options()).await.is_err_and(|error| error.definite) {}
+    timeout(Duration::from_secs(60), node.asked("release")).await.expect("the lease was not released");
+}
