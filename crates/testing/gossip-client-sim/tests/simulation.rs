@@ -80,13 +80,14 @@ fn a_search_under_a_schedule_ends_with_a_report_and_a_command_that_fails_alike()
 
 #[test]
 fn a_seed_with_a_copy_of_its_own_schedule_is_the_same_run() {
-    let folder = Folder::new();
     for (seed, nodes) in [(1, 3), (2, 5)] {
+        let folder = Folder::new();
         let replay = format!("replay --seed {seed} --mutant ack-before-sync");
         let planned = folder.run(1, &format!("{replay} --nodes {nodes}"));
         assert!(planned.contains(" VIOLATION S8: n"), "the trace names the node");
 
-        fs::copy(folder.0.path().join("store/latest/schedule.edn"), folder.0.path().join("copy.edn")).expect("a copy");
+        let run = fs::read_dir(folder.0.path().join("store/simulation")).unwrap().next().unwrap().unwrap().path();
+        fs::copy(run.join("schedule.edn"), folder.0.path().join("copy.edn")).expect("a copy");
         let repeated = folder.run(1, &format!("{replay} --schedule copy.edn"));
         let trace = |output: &str| output.split_once("\nVIOLATION").map(|(trace, _)| trace.to_owned());
         assert!(trace(&planned) == trace(&repeated), "seed {seed}");

@@ -8,7 +8,9 @@ use raft::eraftpb::{HardState, Message, MessageType};
 /// The part of a node's Raft state that would survive a power loss.
 #[derive(Clone, Debug, Default)]
 pub struct Durable {
-    hard_state: HardState,
+    // Not a `HardState`: printing one creates hash tables, which would change the order of a seed's later ones.
+    term: u64,
+    vote: u64,
     last_index: u64,
 }
 
@@ -16,7 +18,8 @@ impl Durable {
     pub fn of(recovered: &Recovered) -> Self {
         let snapshot_index = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         let last_entry = recovered.entries.last().map_or(0, |entry| entry.index);
-        Durable { hard_state: recovered.hard_state.clone(), last_index: last_entry.max(snapshot_index) }
+        let HardState { term, vote, .. } = recovered.hard_state;
+        Durable { term, vote, last_index: last_entry.max(snapshot_index) }
     }
 
     /// Adds a write that has been synced.
@@ -28,13 +31,14 @@ impl Durable {
             self.last_index = entry.index;
         }
         if let Some(hard_state) = &write.hard_state {
-            self.hard_state = hard_state.clone();
+            self.term = hard_state.term;
+            self.vote = hard_state.vote;
         }
     }
 
     /// Says why the node must not send this message yet.
     pub fn why_early(&self, message: &Message) -> Option<String> {
-        let HardState { term, vote, .. } = self.hard_state;
+        let Durable { term, vote, .. } = *self;
         // A later term may have replaced the entry or the vote, in the same sync.
         if message.reject || message.term < term {
             return None;
