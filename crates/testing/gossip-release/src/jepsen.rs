@@ -106,7 +106,8 @@ impl Runner {
         }
 
         let mut outcome = self.run(out, name, seconds, options);
-        outcome.notes.extend(interrupted.notes);
+        // The first page already counts the interruption, which is the first note.
+        outcome.notes.extend(interrupted.notes.into_iter().skip(1).map(|note| format!("an earlier attempt: {note}")));
         outcome
     }
 
