@@ -12,8 +12,8 @@ use tonic::{Request, Status, Streaming};
 /// rows), and the member list (up to 69 KiB per node).
 pub(crate) const LARGEST_ANSWER: usize = 8 << 20;
 
-/// A stream starts a new HTTP/2 frame after this many bytes. A node reads only whole frames, so on a slow link it would
-/// look silent while a large one arrives.
+/// A stream starts a new HTTP/2 frame after this many bytes. A node reads only whole frames, so on a slow link
+/// it would look silent while a large one arrives.
 const FRAME_BYTES: usize = 1_024;
 
 /// Calls the RPC at `path` once, and returns the encoded response.

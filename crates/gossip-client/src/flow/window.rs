@@ -1,7 +1,7 @@
 //! Decides which background call may send its next attempt. This is a pure state machine.
 //!
-//! A slow link needs few calls in flight, and a slow disk needs many. So the window estimates the time that a call takes
-//! alone, and treats only the rest as a queue that the client has caused.
+//! A slow link needs few calls in flight, and a slow disk needs many. So the window estimates the time that
+//! a call takes alone, and treats only the rest as a queue that the client has caused.
 
 #[cfg(test)]
 mod tests;

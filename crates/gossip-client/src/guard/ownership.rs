@@ -1,4 +1,6 @@
-//! Gives each lease one owner in the process. Otherwise an earlier guard could release it under the one that resumed it.
+//! Gives each lease one owner in the process.
+//!
+//! Otherwise an earlier guard could release it under the one that resumed it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

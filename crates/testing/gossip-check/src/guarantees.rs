@@ -15,12 +15,12 @@ use serde::{Deserialize, Serialize};
 /// * 6: also requires a cause for each error of a call.
 pub const RULES: u32 = 6;
 
-/// What a row of the table is about.
+/// The category of a guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// What the service does.
+    /// The correctness of the service.
     Correctness,
-    /// How fast it does so.
+    /// A time limit that the service must meet.
     TimeBound,
     /// The test itself. A sign-off does not list such a row.
     Test,
@@ -56,7 +56,7 @@ macro_rules! guarantees {
                 match self { $(Self::$name => $since,)* }
             }
 
-            /// What a report says if the check had nothing to compare.
+            /// The report's message if the check had nothing to compare.
             pub(crate) fn why_unchecked(self) -> &'static str {
                 match self { $(Self::$name => $unchecked,)* }
             }

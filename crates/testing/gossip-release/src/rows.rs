@@ -84,7 +84,7 @@ pub(crate) struct Row {
     /// See [`counts`].
     pub(crate) checks: String,
     pub(crate) note: String,
-    /// What replaced the faults that the machine cannot inject.
+    /// The substitutes for faults that the machine cannot inject.
     pub(crate) substitutes: Vec<String>,
     /// The command that repeats the run.
     pub(crate) command: String,

@@ -25,7 +25,7 @@ pub(super) fn start_partition(shape: &PartitionShape, how: LinkFault) {
     }
 }
 
-/// What happens to the connections of a link when its cut ends.
+/// The state of a link's connections after a partition ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     Retransmit,
