@@ -46,7 +46,7 @@ fuzz: ## Fuzz each parser for five minutes (ARGS= names of targets); needs a C++
 
 jepsen: ## Build, start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
 	@docker/doctor --engine
-	programs=$$(CARGO="$(CARGO)" docker/programs) && GOSSIP_BIN_DIR=$$programs jepsen/gossip-rs/bin/run test $(ARGS)
+	programs=$$(CARGO="$(CARGO)" docker/programs "$$(tools/programs profile $(ARGS))") && GOSSIP_BIN_DIR=$$programs jepsen/gossip-rs/bin/run test $(ARGS)
 
 jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to fix it
 	@docker/doctor
