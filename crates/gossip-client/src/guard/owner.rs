@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::belief::{LeaseValidity, Lost};
 use super::exit::{self, Releasing};
-use super::keeper::{Timing, keep, next_renewal};
+use super::keeper::{Timing, keep, last_moment, next_renewal};
 use super::ownership::{Ownership, Registration};
 use super::request::{NoGuard, Request, Source};
 use crate::client::Client;
@@ -209,7 +209,7 @@ impl Task {
         let Options { deadline, attempt, drift_margin, .. } = *client.options();
         let client = &client.with_times(deadline, attempt.min(self.timing.every / 2));
         let Request { ref run, first, options, .. } = self.request;
-        let renew = |_| async {
+        let renew = || async {
             self.check_holder(&belief)?;
             // The lease is timed from the op id, so that is created only when it can be sent.
             let client = client.admit_renewal(belief.until()).await;
@@ -267,14 +267,13 @@ impl Task {
         }
     }
 
-    /// A lease is timed from its request, so little or nothing may be left of it after queueing. A lease
-    /// that the caller supplies may have been released since its grant.
+    /// A lease is timed from its request, so little or nothing may be left of it after queueing.
     async fn renew_if_late(&self, lease: &LeaseRef, belief: &LeaseValidity) -> Result<(), Error> {
         let Request { ref run, first, .. } = self.request;
         let remaining = || belief.until().since(belief.now());
-        let is_recent = remaining() >= self.timing.notice.max(first * 2 / 3);
-        if is_recent && !matches!(self.request.source, Source::Granted(_)) {
-            return Ok(());
+        if remaining() >= self.timing.notice.max(first * 2 / 3) {
+            let is_supplied = matches!(self.request.source, Source::Granted(_));
+            return if is_supplied { self.confirm(lease, belief).await } else { Ok(()) };
         }
 
         let client = self.client.in_class(Class::Renewal);
@@ -286,6 +285,19 @@ impl Task {
             }
         }
         belief.lose(Lost::Unconfirmed);
+        Ok(())
+    }
+
+    /// Renews a lease that the caller supplied, because it may have been released since its grant. This outlasts
+    /// the same outages as a guard.
+    async fn confirm(&self, lease: &LeaseRef, belief: &LeaseValidity) -> Result<(), Error> {
+        let client = self.client.with_at_least_default_timeouts().in_class(Class::Renewal);
+        let renew = || client.renew(client.op_id(), &self.request.run, lease, self.request.first);
+        tokio::select! {
+            biased;
+            renewal = self.until_answered(renew) => belief.extend(renewal?.believed_until),
+            () = last_moment(belief, self.timing) => belief.lose(Lost::Unconfirmed),
+        }
         Ok(())
     }
 

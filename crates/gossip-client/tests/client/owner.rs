@@ -245,6 +245,28 @@ async fn a_lease_whose_release_may_still_arrive_is_not_resumed() {
     block_until(|| node.methods() == ["acquire", "release", "release"]);
 }
 
+#[tokio::test]
+async fn a_recent_grant_is_kept_through_an_outage_but_not_without_a_renewal() {
+    let node = Node::start(vec![Reply::Good, Reply::Good, Reply::Lose, refuse("NOT_LEADER")]).await;
+    let clock = Set::default();
+    let client = client(&node, clock.clone());
+    let first = client.acquire(client.op_id(), "r", "a", "w", LEASE, Duration::ZERO).await.unwrap();
+    let second = client.acquire(client.op_id(), "r", "b", "w", LEASE, Duration::ZERO).await.unwrap();
+
+    LeaseGuard::keep(&client, "r", first, PROMPT).await.unwrap().leave_to_expire();
+    assert_eq!(node.methods()[2..], ["renew"; 3]);
+
+    node.then(refuse("NOT_LEADER"));
+    let expire = async {
+        while node.seen().len() == 5 {
+            sleep(Duration::from_millis(5)).await;
+        }
+        clock.to(clock.now().after(LEASE));
+    };
+    let (outcome, ()) = tokio::join!(LeaseGuard::keep(&client, "r", second, PROMPT), expire);
+    assert_eq!(outcome.unwrap_err().reason, "DEADLINE");
+}
+
 /// Returns a client, and a receiver for its warnings.
 fn with_warnings(client: &Client) -> (Client, mpsc::Receiver<String>) {
     let (sender, warnings) = mpsc::channel();
