@@ -94,6 +94,7 @@ impl Client {
     {
         let mut worked = Worked::default();
         let mut is_checked = false;
+
         while let Some(guard) = LeaseGuard::next(self, run, worker, options).await? {
             // The check follows the first claim, which waits through outages.
             if !is_checked {
@@ -113,6 +114,7 @@ impl Client {
                     continue;
                 }
             }
+
             let shard = Shard { guard: Arc::new(guard) };
             let count = match shard.work(&each).await? {
                 End::Completed => &mut worked.completed,
@@ -204,10 +206,12 @@ impl Shard {
         if !keys.is_sorted_by(|a, b| a.as_ref() < b.as_ref()) {
             return Err("the keys must be sorted by bytes, without duplicates".into());
         }
+
         let (from, to) = self.todo();
         let start = keys.partition_point(|key| !RangeBounds::<[u8]>::contains(&(from, Bound::Unbounded), key.as_ref()));
         let end = keys.partition_point(|key| RangeBounds::<[u8]>::contains(&(Bound::Unbounded, to), key.as_ref()));
         let backlog = Backlog::new(start as u64..end as u64, 1);
+
         let process = async {
             while let Some(batch) = backlog.take().await? {
                 if backlog.is_over_limit() {
@@ -223,6 +227,7 @@ impl Shard {
             }
             Ok(())
         };
+
         tokio::select! {
             biased;
             outcome = process => outcome,

@@ -40,6 +40,7 @@ impl LeaseGuard {
     ) -> Result<Option<LeaseGuard>, Error> {
         let mut outage: Option<Instant> = None;
         let mut wait = Duration::ZERO;
+
         loop {
             let failing_since = outage.unwrap_or_else(Instant::now);
             let retry_for = LONGEST_OUTAGE.saturating_sub(failing_since.elapsed());
@@ -49,6 +50,7 @@ impl LeaseGuard {
                 Err(error) if error.kind() == Reason::NoShardFree => finished(client, run).await.map(|()| None),
                 Err(error) => Err(error),
             };
+
             let error = match claimed {
                 Ok(Some(guard)) => return Ok(Some(guard)),
                 Ok(None) => {
@@ -58,6 +60,7 @@ impl LeaseGuard {
                 }
                 Err(error) => error,
             };
+
             match error.kind() {
                 Reason::RunEnded => return Ok(None),
                 // The lease was granted during an outage, and has expired since.

@@ -126,10 +126,12 @@ impl Member<'_> {
         let mut running = FuturesUnordered::new();
         let mut balance = Balance::new();
         let mut parallel_claims = 1;
+
         let outcome = loop {
             while claims.len() < parallel_claims.min(balance.missing(failover.capacity())) {
                 claims.push(self.claim());
             }
+
             tokio::select! {
                 () = &mut shutdown => break Ok(()),
                 observed = &mut observation => {
@@ -137,11 +139,13 @@ impl Member<'_> {
                         Ok(observed) if observed.0.status == RunStatus::Active => observed,
                         ended => break ended.map(drop),
                     };
+
                     balance.update(&pool, &removing, self.worker);
                     let is_announced = failover.observe(&pool);
                     for item in balance.items.values().filter(|item| item.take_recovery()) {
                         failover.forget(item.shard());
                     }
+
                     if survey.is_terminated() && failover.needs_survey(balance.failing()) {
                         survey.set(Survey::take(self.client, self.run).fuse());
                     }
@@ -164,8 +168,10 @@ impl Member<'_> {
                 Some(number) = running.next() => drop(balance.items.remove(&number)),
             }
         };
+
         self.is_leaving.store(true, Ordering::Relaxed);
         balance.items.values().for_each(Item::stop);
+        // A claim that is in flight may still be granted.
         let late_grants = claims.for_each_concurrent(None, release_unused);
         // If leaving fails, the membership expires.
         let _ = tokio::join!(self.client.leave_pool(self.run, self.worker), running.count(), late_grants);

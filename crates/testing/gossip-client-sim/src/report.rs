@@ -120,15 +120,18 @@ pub(crate) fn write(outcome: &Outcome, command: &str, store: &Path) -> Result<Pa
         folder: Some(folder.path().display().to_string()),
         stored: true,
     };
+
     let logs: Vec<NodeLog> = (0..outcome.nodes).map(|node| node_log(outcome, node)).collect();
     for NodeLog { node, lines } in &logs {
         folder.write(&format!("{node}.log"), &lines.iter().map(|(_, line)| format!("{line}\n")).collect::<String>())?;
     }
+
     let mut edn = Vec::new();
     history::write(&mut edn, ops)?;
     folder.write("history.edn", &String::from_utf8(edn)?)?;
     folder.write("schedule.edn", &format!("{NODES_COMMENT}{}\n{}", outcome.nodes, schedule.to_edn()))?;
     folder.write("trace.txt", &trace(outcome))?;
+
     folder.write("report.txt", &text(&info, verdict, ops))?;
     folder.write("report.html", &html(&info, verdict, ops, &logs))?;
     folder.write("results.edn", &results_edn(&info, verdict))?;

@@ -123,6 +123,7 @@ impl Scenario {
             "--unsafe-testing".into(),
             format!("--tuning={}", Tuning::draw(self.seed).variable),
         ];
+
         if has_rejoined {
             let others: Vec<String> = nodes::all().filter(|other| *other != node).map(nodes::address).collect();
             flags.push(format!("--join={}", others.join(",")));
@@ -136,6 +137,7 @@ impl Scenario {
         }
         flags.extend(self.forwards.then(|| "--forward-writes".into()));
         flags.extend(self.mutant.iter().map(|mutant| format!("--mutant={mutant}")));
+
         let mut settings = parse(flags);
         // The flags allow no values that are this small.
         settings.group.snapshot_entries = self.snapshot_entries;
@@ -170,6 +172,7 @@ fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra) -> Schedule {
     if parts.contains(&Nemesis::FaultPoints) {
         parts = vec![Nemesis::FaultPoints];
     }
+
     let planner = Planner {
         version: Planner::NEWEST,
         interval_ms: *random.pick(&[None, None, Some(400), Some(1_500)]),
@@ -178,6 +181,7 @@ fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra) -> Schedule {
     };
     let shape = Shape { nodes, workers: WORKERS, time_limit_ms: length, lease_ms: *random.pick(&[1_500, 2_500]) };
     let mut schedule = planner.build(Nemesis::turns(&parts), seed, shape);
+
     for step in &mut schedule.steps {
         // The latency also jumps by more than an election timeout.
         if let Action::StartPartition(_, LinkFault::Delay { millis }) = &mut step.action {

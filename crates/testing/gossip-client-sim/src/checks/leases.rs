@@ -46,13 +46,16 @@ fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, conditions, end,
     let outages = &conditions.service[hold.worker];
     let writes = || entries.iter();
     let renewals = || writes().filter(|entry| matches!(entry.command.op, Op::Renew { .. }));
+
     if let Some(rejected) = renewals().find(|entry| entry.outcome.is_err()) {
         let served = outages.longest_service(rejected.at, hold.to);
         ensure(served <= ATTEMPT + ROUND_TRIPS, "guard", || format!("it ignored a rejection at {} ms", rejected.at))?;
     }
+
     // The notice is a tenth of the lease. Half of it allows for late timers.
     let warning = hold.believed_until.saturating_sub(hold.length / 20).max(hold.from + TICK);
     ensure(hold.to <= warning, "guard", || format!("it had not warned its holder by {warning} ms"))?;
+
     match hold.end {
         HoldEnd::Lost(Lost::Unconfirmed | Lost::Finished) => {
             let outage = outages.span(hold.to.saturating_sub(hold.length), hold.to);

@@ -11,6 +11,7 @@ use crate::world::findings::{Checked, ensure};
 pub(super) fn check_writes(evidence: &Evidence) -> Checked {
     let logged: BTreeMap<u128, bool> =
         evidence.own_entries().map(|entry| (entry.command.op_id.0, entry.took_effect)).collect();
+
     for_each(&evidence.record.stub_writes, |write| {
         let outages = &evidence.conditions.through_node[write.node];
         let ended = write.end.as_ref().map_or(evidence.end, |(at, _)| *at);
@@ -18,6 +19,7 @@ pub(super) fn check_writes(evidence: &Evidence) -> Checked {
         ensure(served <= ATTEMPT + ROUND_TRIPS, "forward", || {
             format!("a write hung while its node served for {served} ms")
         })?;
+
         let took_effect = logged.get(&write.op_id).copied();
         match &write.end {
             None => Ok(()),

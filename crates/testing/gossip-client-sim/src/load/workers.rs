@@ -111,6 +111,7 @@ impl Worker {
         let name = guard_name(*worker);
         let length = pick(&LEASES);
         let options = LeaseOptions { wait: duration(pick(&WAITS)), ..LeaseOptions::lease(duration(length)) };
+
         let take = async {
             if chance(50) {
                 LeaseGuard::claim(client, run, &name, options).await
@@ -119,6 +120,7 @@ impl Worker {
             }
         };
         let Ok(Ok(guard)) = timeout(call_timeout(), take).await else { return };
+
         let from = now();
         let checkpoints = async {
             loop {
@@ -131,6 +133,7 @@ impl Worker {
         let work = async { if chance(50) { checkpoints.await } else { std::future::pending::<()>().await } };
         let planned = duration(within(10, LONGEST_HOLD.min(3 * length / 2)));
         let lost = self.caller.work_under(&guard, timeout(planned, work)).await;
+
         let mut to = now();
         let mut end = lost.map_or(HoldEnd::GivenUp, HoldEnd::Lost);
         if end == HoldEnd::GivenUp && chance(5) {
@@ -157,6 +160,7 @@ impl Worker {
         let wait = pick(&WAITS);
         let worker = name.as_str().into();
         let length = duration(lease_ms);
+
         let take = async {
             if chance(50) {
                 let send = async |op| client.claim(op, run, &name, length, duration(wait)).await;
@@ -167,6 +171,7 @@ impl Worker {
             caller.call(run, (Mutation::Acquire { shard: shard[..].into(), worker, lease_ms }, wait), send).await
         };
         let Ok(Ok(grant)) = timeout(call_timeout(), take).await else { return };
+
         let lease = &grant.lease;
         let one_write = async || {
             sleep(within(0, 60)).await;
@@ -183,6 +188,7 @@ impl Worker {
         for _ in 0..within(0, 4) {
             futures::join!(one_write(), one_write());
         }
+
         if chance(80) {
             let send = async |op| client.release(op, run, lease).await;
             let _ = caller.call(run, write(lease, Write::Release), send).await;
