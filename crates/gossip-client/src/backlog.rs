@@ -14,7 +14,8 @@ use crate::guard::LeaseGuard;
 const REFUSED_DELAY: Duration = Duration::from_secs(2);
 
 /// Numbered items that a holder has not started yet. Take batches from the front with [`Backlog::take`], while
-/// [`Backlog::share`] gives the back half to idle workers. [`Shard::for_each`](crate::Shard::for_each) does both for a list of keys.
+/// [`Backlog::share`] gives the back half to idle workers.
+/// [`Shard::for_each`](crate::Shard::for_each) does both for a list of keys.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Backlog {
@@ -46,7 +47,8 @@ impl Backlog {
     /// Takes the next batch. Returns `None` when the shard has no items left.
     ///
     /// # Errors
-    /// [`Backlog::share`] failed or was dropped during a split, so it is unknown who owns the next batch. Release the shard.
+    /// [`Backlog::share`] failed or was dropped during a split, so it is unknown who owns the next
+    /// batch. Release the shard.
     ///
     /// # Cancellation
     /// No batch is taken.
@@ -102,7 +104,8 @@ impl Backlog {
         Ok(Some(is_split))
     }
 
-    /// The holder is busy with a batch, so the idle worker gets the larger half. The holder always keeps its first batch.
+    /// The holder is busy with a batch, so the idle worker gets the larger half. The holder always
+    /// keeps its first batch.
     fn split_point(&self, items: &Range<u64>) -> Option<u64> {
         let batches = items.end.saturating_sub(items.start).div_ceil(self.batch);
         let cut = items.start + batches / 2 * self.batch;

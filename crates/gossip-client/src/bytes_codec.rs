@@ -8,8 +8,8 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-/// The size limit for responses. The largest ones are a split into 256 children with 4 KiB keys (2 MiB), a list page (1 MiB of
-/// rows), and the member list (up to 69 KiB per node).
+/// The size limit for responses. The largest ones are a split into 256 children with 4 KiB keys (2 MiB), a list page
+/// (1 MiB of rows), and the member list (up to 69 KiB per node).
 pub(crate) const LARGEST_ANSWER: usize = 8 << 20;
 
 /// A stream starts a new HTTP/2 frame after this many bytes. A node reads only whole frames, so on a slow link

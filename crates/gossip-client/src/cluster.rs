@@ -68,7 +68,8 @@ impl Client {
         self.unary(Kind::Read, v1::MembersRequest {}).await
     }
 
-    /// Returns up to `size` tenants that have runs, sorted by name and starting after `after`. A `size` of 0 selects the default.
+    /// Returns up to `size` tenants that have runs, sorted by name and starting after `after`. A
+    /// `size` of 0 selects the default.
     ///
     /// # Errors
     /// `READ_UNCONFIRMED` while no majority can be reached.
@@ -144,8 +145,8 @@ impl Client {
     /// Downloads the cluster's whole state, for `gossip-worker restore`.
     ///
     /// # Errors
-    /// `OVERLOADED` while the node serves another backup. The call also fails if no node responds. Only a stale backup works
-    /// without a leader.
+    /// `OVERLOADED` while the node serves another backup. The call also fails if no node responds. Only a stale
+    /// backup works without a leader.
     pub async fn backup(&self, consistency: Consistency) -> Result<Backup, Error> {
         let (consistency, at_least) = self.fresh(consistency);
         let request = v1::BackupRequest { consistency, at_least };

@@ -90,8 +90,9 @@ impl Connection {
 
     /// Sends a probe each `interval`, and resolves when one is not answered within that time.
     ///
-    /// A watch or a queued call may rightly get no response for minutes. A paused node would hold it until the keepalive closes
-    /// the connection. That timeout must be long, because it fails all calls, even those that are merely slow.
+    /// A watch or a queued call may rightly get no response for minutes. A paused node would hold
+    /// it until the keepalive closes the connection. That timeout must be long, because it fails
+    /// all calls, even those that are merely slow.
     pub(crate) async fn silence(&self, interval: Duration) {
         sleep(interval).await;
         loop {

@@ -115,8 +115,8 @@ impl fmt::Display for Comparison {
 }
 
 impl Client {
-    /// Returns the digest of a node's state just after log entry `index`. The node waits for that entry for up to `wait`. To
-    /// choose the node, use `client.pinned("host:port").digest(…)`.
+    /// Returns the digest of a node's state just after log entry `index`. The node waits for that entry for up to
+    /// `wait`. To choose the node, use `client.pinned("host:port").digest(…)`.
     ///
     /// # Errors
     /// `OVERLOADED` while the node computes another digest. `TRANSPORT` if its build is too old.
@@ -126,8 +126,8 @@ impl Client {
         self.with_times(time, time).unary(Kind::Read, v1::DigestRequest { index, wait_ms: millis(wait) }).await
     }
 
-    /// Compares the states of all members at one log index, also under load. It tries again until the client's deadline while
-    /// it has no verdict.
+    /// Compares the states of all members at one log index, also under load. It tries again until the client's
+    /// deadline while it has no verdict.
     ///
     /// # Errors
     /// The members cannot be listed, because no majority responds or the caller lacks the role.
@@ -150,8 +150,8 @@ impl Client {
         }
     }
 
-    /// The members, and the highest index that is known to be applied. A member's address is one of the client's endpoints if
-    /// possible, because its own may be unreachable from here.
+    /// The members, and the highest index that is known to be applied. A member's address is one of the client's
+    /// endpoints if possible, because its own may be unreachable from here.
     async fn locate_members(&self) -> Result<(Vec<Member>, u64), Error> {
         let endpoints = self.endpoints();
         let statuses = join_all(endpoints.iter().map(|endpoint| async { self.pinned(endpoint).status().await })).await;

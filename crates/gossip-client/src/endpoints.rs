@@ -36,11 +36,12 @@ pub(crate) struct Choice {
     pub(crate) look_at: Vec<String>,
 }
 
-/// The known addresses, the preferred one, and a connection to each address used so far. Shared by all clones of a client.
+/// The known addresses, the preferred one, and a connection to each address used so far. Shared by
+/// all clones of a client.
 ///
-/// A leader hint contains the address that nodes use among themselves. Behind published ports or NAT, a client cannot reach that
-/// address, but may reach the same node through one of its own endpoints. So an unresponsive address is skipped until it responds
-/// again, and calls rotate through the endpoints meanwhile.
+/// A leader hint contains the address that nodes use among themselves. Behind published ports or NAT, a client cannot
+/// reach that address, but may reach the same node through one of its own endpoints. So an unresponsive address is
+/// skipped until it responds again, and calls rotate through the endpoints meanwhile.
 #[derive(Debug)]
 pub(crate) struct Pool {
     endpoints: Vec<String>,
@@ -108,7 +109,8 @@ impl Failing {
     }
 }
 
-/// How long a runtime shutdown may wait for the leases of dropped guards to be released, in total for all guards of a client.
+/// How long a runtime shutdown may wait for the leases of dropped guards to be released, in total
+/// for all guards of a client.
 pub const LAST_WAIT: Duration = Duration::from_secs(1);
 
 /// Leader hints add connections to addresses outside the configured endpoints. When the pool exceeds this size, those
@@ -123,7 +125,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl Pool {
-    /// Creates a pool without connecting. Each endpoint is `host:port` or `http://host:port`, or a comma-separated list of these.
+    /// Creates a pool without connecting. Each endpoint is `host:port` or `http://host:port`, or a
+    /// comma-separated list of these.
     pub(crate) fn new(endpoints: Vec<String>, connect: Duration, dialer: Dialer) -> Result<Pool, Error> {
         // One string may list several endpoints, as `GOSSIP_ENDPOINTS` does.
         let each = endpoints.iter().flat_map(|several| several.split(',')).map(bare);
@@ -193,8 +196,8 @@ impl Pool {
         &self.endpoints
     }
 
-    /// Selects the address to call. If many calls fail at one address at once, only the first of them makes the pool switch
-    /// addresses.
+    /// Selects the address to call. If many calls fail at one address at once, only the first of them makes
+    /// the pool switch addresses.
     pub(crate) fn choose(&self, direction: Direction) -> Choice {
         let mut state = self.lock();
         let mut forward = false;
@@ -261,12 +264,13 @@ impl Pool {
         Ok(Arc::new(Connection::new(address, self.dialer.connect_lazy(&endpoint(address, self.connect)?))))
     }
 
-    /// Replaces a connection whose node has been unable to serve for `tolerance`. An endpoint may be a load balancer, which
-    /// sends only new connections to a healthy node.
+    /// Replaces a connection whose node has been unable to serve for `tolerance`. An endpoint may be a load balancer,
+    /// which sends only new connections to a healthy node.
     ///
     /// The old connection stays in use until the new one responds, because a name lookup or a handshake can be slow.
     pub(crate) fn reconnect(self: &Arc<Self>, old: &Arc<Connection>, tolerance: Duration) {
-        // After a fail-over, a first handshake may be queued behind thousands of others, and a second would lengthen that queue.
+        // After a fail-over, a first handshake may be queued behind thousands of others, and a
+        // second would lengthen that queue.
         if !old.has_responded() && self.endpoints.len() > 1 {
             return;
         }
@@ -330,7 +334,8 @@ fn bare(address: &str) -> &str {
 }
 
 fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
-    // Keepalive pings detect a peer that disappeared without closing the connection, so in-flight calls fail instead of hanging.
+    // Keepalive pings detect a peer that disappeared without closing the connection, so in-flight
+    // calls fail instead of hanging.
     const PING: Duration = Duration::from_secs(5);
     let bad = |why: String| Error::own("INVALID_ARGUMENT", true, format!("endpoint `{address}`: {why}"));
     let in_brackets = address.starts_with('[');
@@ -343,8 +348,8 @@ fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
     }
     let endpoint = endpoint.connect_timeout(connect).tcp_nodelay(true);
     let endpoint = endpoint.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
-    // A cancelled call can still get a late response. By default, the connection, which carries all renewals, closes after a
-    // total of 1,024 such responses.
+    // A cancelled call can still get a late response. By default, the connection, which carries all renewals, closes
+    // after a total of 1,024 such responses.
     Ok(endpoint.http2_max_concurrent_reset_streams(GIVEN_UP).http2_max_local_error_reset_streams(None::<usize>))
 }
 

@@ -21,13 +21,14 @@ pub const LEASE_LOST: &str = "LEASE_LOST";
 
 /// A failed call.
 ///
-/// Match on [`Error::kind`], or on the name in [`Error::reason`]. The names are stable, and [`Reason`] explains each one.
+/// Match on [`Error::kind`], or on the name in [`Error::reason`]. The names are stable, and
+/// [`Reason`] explains each one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     /// The machine-readable reason, for example `LEASE_HELD`.
     pub reason: String,
-    /// If `true`, no attempt of this call has changed anything, and none will. If `false`, the call may have taken effect, or
-    /// still may. Repeat it with the same op id to find out.
+    /// If `true`, no attempt of this call has changed anything, and none will. If `false`, the call may have taken
+    /// effect, or still may. Repeat it with the same op id to find out.
     pub definite: bool,
     /// How long to wait before retrying, if the service suggested a delay.
     pub retry_after: Option<Duration>,
@@ -88,8 +89,8 @@ impl Error {
         errors::reason(&self.reason).is_some_and(|row| row.lease_lost)
     }
 
-    /// Whether the error is temporary, such as an election, a broken connection or overload. The same call with the same op id
-    /// may succeed later.
+    /// Whether the error is temporary, such as an election, a broken connection or overload. The same call with the
+    /// same op id may succeed later.
     pub fn is_passing(&self) -> bool {
         self.again() != Again::No
     }

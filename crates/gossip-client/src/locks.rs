@@ -12,7 +12,8 @@ use crate::retry::Kind;
 use crate::shards::shard_page;
 use crate::types::{Consistency, Page, Read, ShardInfo};
 
-/// The run whose shards are a tenant's locks. Each has its lock's name as its metadata. The run exists only while locks do.
+/// The run whose shards are a tenant's locks. Each has its lock's name as its metadata. The run
+/// exists only while locks do.
 pub const LOCKS: &str = "@locks";
 
 /// A lock that is held, or was held recently.
@@ -43,11 +44,11 @@ impl Client {
         shard_page(response, |shard| Ok(LockInfo { acquired_ms: shard.acquired_ms, shard: convert::info(shard)? }))
     }
 
-    /// Waits for a lock, also through outages, and keeps it until the guard is dropped. A lock needs no set-up. Waiters are
-    /// served in order. Must be called inside a tokio runtime.
+    /// Waits for a lock, also through outages, and keeps it until the guard is dropped. A lock needs no set-up.
+    /// Waiters are served in order. Must be called inside a tokio runtime.
     ///
-    /// The holder can lose the lock, for example during a long pause. So stop when [`LeaseGuard::lost`] resolves, and pass
-    /// [`LeaseGuard::fence`], which rises with each holder, to whatever the lock protects.
+    /// The holder can lose the lock, for example during a long pause. So stop when [`LeaseGuard::lost`] resolves, and
+    /// pass [`LeaseGuard::fence`], which rises with each holder, to whatever the lock protects.
     ///
     /// ```no_run
     /// # async fn report(fence: u64) {}
@@ -84,8 +85,9 @@ impl Client {
         self.lock_for(name, worker, options.lease, options).await
     }
 
-    /// Like [`Client::lock_with`], but the first lease lasts for `first`, up to a day. Renewals never shorten it. To run
-    /// a scheduled job once, although machines start it at different times, end with [`LeaseGuard::leave_to_expire`].
+    /// Like [`Client::lock_with`], but the first lease lasts for `first`, up to a day. Renewals never shorten it. To
+    /// run a scheduled job once, although machines start it at different times, end with
+    /// [`LeaseGuard::leave_to_expire`].
     ///
     /// # Errors
     /// As for [`Client::lock_with`].

@@ -17,7 +17,8 @@ pub struct OpId {
 }
 
 impl OpId {
-    /// Creates a random id, timestamped by the system clock. If the client has a custom clock, use [`crate::Client::op_id`].
+    /// Creates a random id, timestamped by the system clock. If the client has a custom clock, use
+    /// [`crate::Client::op_id`].
     pub fn random() -> Self {
         OpId::fresh(random_bits(), Moment::now())
     }
@@ -35,8 +36,8 @@ impl OpId {
         OpId { id, since: now }
     }
 
-    /// Wraps an id that may have been sent earlier, for example before a restart. Renew any lease it returns before you rely on
-    /// it.
+    /// Wraps an id that may have been sent earlier, for example before a restart. Renew any lease
+    /// it returns before you rely on it.
     pub fn again(id: u128) -> Self {
         OpId { id, since: Moment::from_nanos(0) }
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SharedClock, SystemClock};
 
-/// The default drift margin. A holder treats its lease as shorter by this fraction, because clocks run at different rates.
+/// The default drift margin. A holder treats its lease as shorter by this fraction, because clocks
+/// run at different rates.
 pub const DRIFT_MARGIN: f64 = 0.1;
 
 /// A suitable value for [`Client::with_stall_limit`](crate::Client::with_stall_limit): five minutes.
@@ -18,14 +19,15 @@ pub struct Options {
     pub tenant: String,
     /// The time limit for a call, including retries but not queueing. Default: 10 s.
     pub deadline: Duration,
-    /// The time limit for one attempt, not including queueing. The client then tries another node, but still accepts a late
-    /// response. Membership changes and leadership transfers use the whole deadline instead. Default: 1 s.
+    /// The time limit for one attempt, not including queueing. The client then tries another node, but still accepts
+    /// a late response. Membership changes and leadership transfers use the whole deadline instead. Default: 1 s.
     pub attempt: Duration,
     /// The time limit for connecting, capped at three quarters of `attempt`. Default: 1 s.
     pub connect: Duration,
     /// The maximum number of retries. With 0, each call is sent once. Default: as many as the deadline allows.
     pub retries: u32,
-    /// The fraction by which the holder shortens its lease to allow for clock drift, from 0 to 1. Default: [`DRIFT_MARGIN`].
+    /// The fraction by which the holder shortens its lease to allow for clock drift, from 0 to 1.
+    /// Default: [`DRIFT_MARGIN`].
     pub drift_margin: f64,
     /// The clock used to track lease expiry. Default: the system clock.
     pub clock: SharedClock,

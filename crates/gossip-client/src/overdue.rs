@@ -1,7 +1,7 @@
 //! The attempts of one call that are overdue, but may still get a response.
 //!
-//! A timeout does not distinguish a dead node from a slow commit. So the client tries another node and also keeps listening.
-//! Otherwise each retry would wait for a new commit, and none would be answered.
+//! A timeout does not distinguish a dead node from a slow commit. So the client tries another node and also keeps
+//! listening. Otherwise each retry would wait for a new commit, and none would be answered.
 
 use std::future::{Future, poll_fn};
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::error::Error;
 
-/// Each overdue attempt occupies a slot at a node. The oldest ones are kept, because they are the closest to their commit.
+/// Each overdue attempt occupies a slot at a node. The oldest ones are kept, because they are the
+/// closest to their commit.
 pub(crate) const MOST_OVERDUE: usize = 4;
 
 /// The least time for which a rejection waits for the other attempts.

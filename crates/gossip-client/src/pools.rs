@@ -40,7 +40,8 @@ impl Client {
         self.unary(Kind::Mutation, request).await.map(drop)
     }
 
-    /// Removes up to 10,000 items from a pool, all or none. Their owners stop shortly afterwards, and their cursors are deleted.
+    /// Removes up to 10,000 items from a pool, all or none. Their owners stop shortly afterwards,
+    /// and their cursors are deleted.
     ///
     /// # Errors
     /// `SHARD_NOT_FOUND` if an item is not in the pool or occurs twice; `WRONG_RUN_KIND`, `RUN_ENDED`.

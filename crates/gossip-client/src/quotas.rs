@@ -74,8 +74,9 @@ impl Client {
         quotas(self.unary(Kind::Read, request).await?)
     }
 
-    /// Changes the quotas of one tenant, or with `None` of every tenant that has none of its own, and the cluster's byte quota.
-    /// A number that is `None` leaves that quota unchanged, and 0 restores its default. Lowering a quota deletes nothing.
+    /// Changes the quotas of one tenant, or with `None` of every tenant that has none of its own, and the
+    /// cluster's byte quota. A number that is `None` leaves that quota unchanged, and 0 restores its default.
+    /// Lowering a quota deletes nothing.
     ///
     /// # Errors
     /// `FORBIDDEN` unless the caller is an operator of every tenant; `LEVEL_TOO_LOW` below cluster level 3.

@@ -4,8 +4,8 @@ macro_rules! reasons {
     ($($(#[$doc:meta])* $reason:ident = $name:literal,)*) => {
         /// Why a call failed. [`crate::Error::kind`] returns it.
         ///
-        /// "Lease lost" means that [`crate::Error::is_lease_lost`] is true. Where a variant says "retry", the client has already
-        /// done so as often as its options allow.
+        /// "Lease lost" means that [`crate::Error::is_lease_lost`] is true. Where a variant says "retry", the client
+        /// has already done so as often as its options allow.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum Reason {
@@ -38,7 +38,8 @@ macro_rules! reasons {
     };
 }
 
-/// Keeps the numeric values of version 0.1.0: the server's newer reasons come after the client's own reasons and `Unknown`.
+/// Keeps the numeric values of version 0.1.0: the server's newer reasons come after the client's
+/// own reasons and `Unknown`.
 const fn discriminant(position: Position) -> isize {
     const FIRST_NEW: isize = Position::LevelTooLow as isize;
     const FIRST_OWN: isize = Position::Unreachable as isize;

@@ -117,7 +117,8 @@ impl Client {
         convert::run(self.unary(Kind::Mutation, request).await?.run)
     }
 
-    /// Deletes an ended run with its shards and op ids. If a response was lost and the retry finds no run, the call succeeds.
+    /// Deletes an ended run with its shards and op ids. If a response was lost and the retry finds
+    /// no run, the call succeeds.
     ///
     /// # Errors
     /// `RUN_NOT_ENDED`, `RUN_NOT_FOUND`.
@@ -139,8 +140,8 @@ impl Client {
         Ok(self.run_load(run, consistency).await?.map(|load| load.run))
     }
 
-    /// As [`Client::get_run`], with the run's live leases, lease limit and skipped shards. Its cost does not grow with the number of
-    /// shards, so workers can poll it.
+    /// As [`Client::get_run`], with the run's live leases, lease limit and skipped shards. Its cost does not grow
+    /// with the number of shards, so workers can poll it.
     ///
     /// # Errors
     /// As for [`Client::get_run`].
@@ -151,7 +152,8 @@ impl Client {
         convert::read(convert::load(response.run)?, response.read)
     }
 
-    /// Returns up to `size` of the tenant's runs, sorted by name and starting after `after`. A `size` of 0 selects the default.
+    /// Returns up to `size` of the tenant's runs, sorted by name and starting after `after`. A
+    /// `size` of 0 selects the default.
     ///
     /// # Errors
     /// `READ_UNCONFIRMED` while no majority can be reached.

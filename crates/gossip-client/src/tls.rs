@@ -37,7 +37,8 @@ impl Tls {
         Ok(Tls { credentials, token: None })
     }
 
-    /// Authenticates with the token (JWT) in this file instead of a certificate. The client reloads the file when it changes.
+    /// Authenticates with the token (JWT) in this file instead of a certificate. The client reloads
+    /// the file when it changes.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the file contains no token.
@@ -49,7 +50,8 @@ impl Tls {
     /// Returns `None` if none of them is set.
     ///
     /// # Errors
-    /// As for [`Tls::open`] and [`Tls::with_token`]. It also fails for an incomplete set, such as a certificate without a key.
+    /// As for [`Tls::open`] and [`Tls::with_token`]. It also fails for an incomplete set, such as a
+    /// certificate without a key.
     pub fn from_env() -> Result<Option<Tls>, Error> {
         let [ca, cert, key, token] = ["GOSSIP_TLS_CA", "GOSSIP_TLS_CERT", "GOSSIP_TLS_KEY", "GOSSIP_TOKEN_FILE"]
             .map(|name| var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from));

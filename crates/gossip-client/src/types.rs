@@ -66,8 +66,8 @@ pub struct LeaseRef {
     pub fence: u64,
 }
 
-/// A granted lease. Use `believed_until` to decide when to stop. `granted_ms` and `deadline_ms` are on the cluster's lease clock,
-/// so you cannot compare them with local time.
+/// A granted lease. Use `believed_until` to decide when to stop. `granted_ms` and `deadline_ms` are on the cluster's
+/// lease clock, so you cannot compare them with local time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// Pass this to every write.
@@ -206,7 +206,8 @@ pub struct RunInfo {
 pub struct RunLoad {
     /// The run's status, counts and metadata.
     pub run: RunInfo,
-    /// The number of leases that are live at [`Read::lease_clock_ms`]. `None` if the node's build is too old to report it.
+    /// The number of leases that are live at [`Read::lease_clock_ms`]. `None` if the node's build
+    /// is too old to report it.
     pub leased: Option<u64>,
     /// The maximum number of live leases, if one is set. 0 means that the run is paused.
     pub limit: Option<u32>,
@@ -289,8 +290,8 @@ pub struct ShardInfo {
 pub struct ShardProgress {
     /// The shard.
     pub shard: ShardInfo,
-    /// When the cursor last moved, in milliseconds on the lease clock. `None` if it has not moved since the upgrade to cluster
-    /// level 1.
+    /// When the cursor last moved, in milliseconds on the lease clock. `None` if it has not moved since the
+    /// upgrade to cluster level 1.
     pub moved_ms: Option<u64>,
 }
 

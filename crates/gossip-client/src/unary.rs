@@ -1,7 +1,8 @@
 //! Calls a unary RPC.
 //!
-//! An `async fn` is compiled into every crate that awaits it, with everything that it awaits in turn. All RPCs therefore share
-//! one boxed future, which keeps the retry loop and tonic from being compiled again in dependent crates.
+//! An `async fn` is compiled into every crate that awaits it, with everything that it awaits in
+//! turn. All RPCs therefore share one boxed future, which keeps the retry loop and tonic from being
+//! compiled again in dependent crates.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -29,7 +30,8 @@ impl Client {
         self.unary_waiting(kind, Duration::ZERO, request).await
     }
 
-    /// Like `unary`, for a request that the service may queue for `wait`. Each attempt asks only for the time that is left.
+    /// Like `unary`, for a request that the service may queue for `wait`. Each attempt asks only
+    /// for the time that is left.
     pub(crate) async fn unary_waiting<Q: Rpc>(
         &self,
         kind: Kind,

@@ -47,13 +47,15 @@ const AFTER_RELEASE: Duration = Duration::from_secs(1);
 const JOB_PREFIX: &[u8] = br#"{"gossip_job":"#;
 
 impl Client {
-    /// Calls `each` with one claimed shard after another, until the run has ended. It renews the lease while `each` runs.
+    /// Calls `each` with one claimed shard after another, until the run has ended. It renews the
+    /// lease while `each` runs.
     ///
     /// * `Ok(())` completes the shard.
     /// * An error or a panic parks the shard, with the message as the reason.
     /// * A temporary client error, such as an outage, releases the shard. So does [`Shard::release`].
-    /// * If the lease is about to be lost, the future of `each` is dropped before another worker can get the shard. This stops
-    ///   code only at an `.await`. Blocking code does not delay renewals, but must call [`LeaseGuard::check`] itself.
+    /// * If the lease is about to be lost, the future of `each` is dropped before another worker can get the shard.
+    ///   This stops code only at an `.await`. Blocking code does not delay renewals, but must call
+    ///   [`LeaseGuard::check`] itself.
     /// * Repeated losses cause a [warning](Client::on_warning).
     ///
     /// `worker` identifies the caller, for example `host-a/1`. To process shards in parallel, call this several times.

@@ -90,7 +90,8 @@ impl LeaseValidity {
         self.holder_due.store(due.as_nanos(), Ordering::Relaxed);
     }
 
-    /// Extends the time until which the holder relies on the lease, unless it is already lost. Never shortens that time.
+    /// Extends the time until which the holder relies on the lease, unless it is already lost.
+    /// Never shortens that time.
     pub(crate) fn extend(&self, until: Moment) {
         let _turn = self.turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if self.lost.borrow().is_none() {
@@ -116,8 +117,8 @@ impl LeaseValidity {
         self.lost.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// Registers an in-flight call that ends the lease. Until the returned value is dropped, a failed renewal may be due to that
-    /// call.
+    /// Registers an in-flight call that ends the lease. Until the returned value is dropped, a
+    /// failed renewal may be due to that call.
     pub(crate) fn end(&self) -> Ending<'_> {
         self.ending.fetch_add(1, Ordering::AcqRel);
         Ending(self)

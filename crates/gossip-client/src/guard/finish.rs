@@ -25,8 +25,8 @@ const LONGEST_REASON: usize = 1_024;
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl LeaseGuard {
-    /// Completes or parks the shard, and retries while the lease lasts. Returns `false` if the lease was lost first. A reason
-    /// over 1 KiB is truncated.
+    /// Completes or parks the shard, and retries while the lease lasts. Returns `false` if the lease was lost first.
+    /// A reason over 1 KiB is truncated.
     ///
     /// # Errors
     /// Any error that a retry cannot fix.

@@ -21,11 +21,12 @@ const LONGEST_OUTAGE: Duration = Duration::from_secs(10 * 60);
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl LeaseGuard {
-    /// Waits for a free shard of the run and claims it. Returns `None` once the run has ended. If all shards are finished, it
-    /// completes the run. Must be called inside a tokio runtime.
+    /// Waits for a free shard of the run and claims it. Returns `None` once the run has ended. If all shards are
+    /// finished, it completes the run. Must be called inside a tokio runtime.
     ///
-    /// It keeps waiting while all remaining shards are leased or parked. During a cluster outage, it retries for ten minutes.
-    /// It ignores [`LeaseOptions::wait`]. If credentials that worked before are rejected, it retries for one lease duration.
+    /// It keeps waiting while all remaining shards are leased or parked. During a cluster outage, it retries
+    /// for ten minutes. It ignores [`LeaseOptions::wait`]. If credentials that worked before are rejected, it
+    /// retries for one lease duration.
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`, `RUN_NOT_STARTED`, `INVALID_ARGUMENT`, or the last error of a longer outage.

@@ -1,7 +1,8 @@
 //! Splits off part of a shard for idle workers.
 //!
-//! Only the lease holder can split a shard. Holders therefore keep one shard of the run free: when no shard is free, each
-//! holder splits off part of its remaining work. An idle worker claims that part at once, and the next split follows.
+//! Only the lease holder can split a shard. Holders therefore keep one shard of the run free: when
+//! no shard is free, each holder splits off part of its remaining work. An idle worker claims that
+//! part at once, and the next split follows.
 
 use std::time::Duration;
 
@@ -32,8 +33,8 @@ pub struct Demand {
 }
 
 impl LeaseGuard {
-    /// Checks whether this holder should split or release its shard. Both are optional, so if the read fails, neither is
-    /// requested.
+    /// Checks whether this holder should split or release its shard. Both are optional, so if the
+    /// read fails, neither is requested.
     pub async fn demand(&self) -> Demand {
         self.read_demand().await.unwrap_or(Demand { split: false, release: false, poll_after: RETRY_DELAY })
     }
@@ -70,8 +71,9 @@ impl LeaseGuard {
         }
     }
 
-    /// Moves the keys from `at` onwards to a new shard, and retries until the outcome is known. Returns `false` if the service
-    /// rejects the split, for example at the tenant's shard quota. Do not start work on those keys until it returns.
+    /// Moves the keys from `at` onwards to a new shard, and retries until the outcome is known. Returns
+    /// `false` if the service rejects the split, for example at the tenant's shard quota. Do not start work
+    /// on those keys until it returns.
     ///
     /// # Errors
     /// The lease is lost, or the outcome is still unknown. Stop working on the shard.

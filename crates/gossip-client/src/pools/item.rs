@@ -128,8 +128,8 @@ impl Item {
         self.with_retries(|| client.unary(Kind::Mutation, request.clone())).await
     }
 
-    /// Resolves when the work must stop: the item moves or is removed, the worker shuts down, or the lease is about to be lost.
-    /// Save the cursor and return. It is cancel-safe.
+    /// Resolves when the work must stop: the item moves or is removed, the worker shuts down, or the lease is about
+    /// to be lost. Save the cursor and return. It is cancel-safe.
     pub async fn stopping(&self) {
         let mut stop = self.0.stop.subscribe();
         tokio::select! {

@@ -42,13 +42,15 @@ pub struct PoolOptions {
 }
 
 impl Client {
-    /// Joins a pool, and calls `each` for every item of this worker's share. The calls run concurrently on the caller's task,
-    /// and must not block it. `worker` must be unique among the pool's workers.
+    /// Joins a pool, and calls `each` for every item of this worker's share. The calls run concurrently on the
+    /// caller's task, and must not block it. `worker` must be unique among the pool's workers.
     ///
-    /// `each` works until [`Item::stopping`] resolves, saves its cursor and returns. The item is then released, and its next
-    /// owner starts at once. If the lease is lost, the future of `each` is dropped before another worker can get the item.
+    /// `each` works until [`Item::stopping`] resolves, saves its cursor and returns. The item is then
+    /// released, and its next owner starts at once. If the lease is lost, the future of `each` is dropped
+    /// before another worker can get the item.
     ///
-    /// The call returns after `shutdown` has resolved or the pool has ended, once all items are released. It waits out outages.
+    /// The call returns after `shutdown` has resolved or the pool has ended, once all items are
+    /// released. It waits out outages.
     ///
     /// ```no_run
     /// # async fn poll(feed: &[u8], after: &[u8]) -> Vec<u8> { Vec::new() }

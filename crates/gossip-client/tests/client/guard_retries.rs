@@ -38,7 +38,8 @@ async fn a_claim_is_retried_with_its_op_id_during_an_outage() {
     assert_eq!(seen[0].op_id, seen[1].op_id);
 }
 
-/// A release at shutdown blocks, and all of them share one time limit. A release on a live runtime must not use that up.
+/// A release at shutdown blocks, and all of them share one time limit. A release on a live runtime
+/// must not use that up.
 #[tokio::test]
 async fn an_unanswered_release_does_not_prevent_the_next_one() {
     let node = Node::start(vec![Reply::Good, Reply::Good]).await;

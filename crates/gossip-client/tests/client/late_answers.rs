@@ -62,8 +62,8 @@ async fn more_late_responses_than_http2_allows_by_default_leave_the_connection_o
         };
         let expected = node.methods().len() + AT_ONCE;
         let calls: Vec<_> = (0..AT_ONCE).map(call).collect();
-        // Wait until the node has received every call: a server disconnects a client that cancels many calls before they are
-        // accepted.
+        // Wait until the node has received every call: a server disconnects a client that cancels many calls
+        // before they are accepted.
         while node.methods().len() < expected && !calls.iter().all(|call| call.is_finished()) {
             sleep(Duration::from_millis(1)).await;
         }

@@ -1,4 +1,5 @@
-//! Builds the history for `gossip-check` from the workers' record. The log supplies the calls that guards make on their own.
+//! Builds the history for `gossip-check` from the workers' record. The log supplies the calls that
+//! guards make on their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
