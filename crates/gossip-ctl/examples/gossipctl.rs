@@ -3,5 +3,6 @@
 //! It is an example target because `gossip-worker` already has a binary with this name, and a workspace cannot have two.
 
 fn main() -> std::process::ExitCode {
+    gossip_flags::record_commit!();
     gossip_ctl::main()
 }

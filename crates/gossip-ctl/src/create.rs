@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::args::Create;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::{self, Report};
 use crate::{job, outcome, pool, quota};
 
@@ -26,8 +27,10 @@ pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: boo
     if let Some(retention) = retain {
         client.set_run_retention(client.op_id(), &run, Some(retention)).await.map_err(|error| {
             let time = humantime::format_duration(retention);
-            let message =
-                format!("{}. {run} was created; set its retention with `run retain {run} '{time}'`", error.message);
+            let message = format!(
+                "{}. {run} was created; set its retention with `{GOSSIPCTL} run retain {run} '{time}'`",
+                error.message
+            );
             // The command as a whole has changed something.
             Error { message, definite: false, ..error }
         })?;

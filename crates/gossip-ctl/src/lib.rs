@@ -13,6 +13,7 @@ mod failure;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod host;
+mod invoked;
 mod job;
 mod locks;
 mod members;

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::args::ClusterCommand;
 use super::outcome::{Failed, mutation, read, under};
 use super::show::{self, Report};
+use crate::invoked::GOSSIPCTL;
 
 pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -> Result<Report, Failed> {
     let report = match command {
@@ -22,7 +23,9 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
             let text = if changed {
                 format!("{name} is a learner (node id {id}); start it with --join")
             } else {
-                format!("{name} is already a member (node id {id}); if it lost its data, run gossipctl replace {name}")
+                format!(
+                    "{name} is already a member (node id {id}); if it lost its data, run {GOSSIPCTL} replace {name}"
+                )
             };
             show::done(text, json!({ "node": name, "node_id": id, "changed": changed }))
         }
@@ -73,7 +76,7 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
             let former = former_member(&view, name)?;
             // Repeating the removal succeeds only with its original op id. At cluster level 0, op ids are not stored.
             if status.level > 0 && !remove(client, op(former), name).await? {
-                let add = format!("gossipctl add {name} {}", former.address);
+                let add = format!("{GOSSIPCTL} add {name} {}", former.address);
                 return Err(bad_change(format!("{name} was removed, and is not a member: add it with {add}")));
             }
             former.address.clone()
@@ -82,7 +85,8 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     match client.add_node(name, &address).await.or_else(already_applied) {
         Ok(id) => Ok((id, address)),
         Err(error) => {
-            let message = format!("{}. {name} is removed: continue with gossipctl add {name} {address}", error.message);
+            let message =
+                format!("{}. {name} is removed: continue with {GOSSIPCTL} add {name} {address}", error.message);
             Err(Error { message, ..error })
         }
     }
@@ -93,7 +97,7 @@ fn former_member<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Member, Er
     let former = view.removed.iter().chain(&view.others).filter(|member| member.node == name);
     let last = former.max_by_key(|member| (member.node_id, &member.address));
     let last = last.filter(|member| !member.address.is_empty());
-    last.ok_or_else(|| bad_change(format!("{name} is not a member: add it with gossipctl add")))
+    last.ok_or_else(|| bad_change(format!("{name} is not a member: add it with {GOSSIPCTL} add")))
 }
 
 /// An error from gossipctl's own validation, before anything was changed.

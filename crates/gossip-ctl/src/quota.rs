@@ -7,6 +7,7 @@ use gossip_common::format;
 use serde_json::{Value, json};
 
 use crate::args::SetQuota;
+use crate::invoked::GOSSIPCTL;
 use crate::pages;
 use crate::show::{self, Report};
 
@@ -70,8 +71,8 @@ fn warning(owner: &str, scope: &str, (name, used, format): Amount, quota: Option
     Some(format!(
         "{owner} uses {percent} % of its quota of {name} ({} of {}). \
          At the quota, new runs are refused, and new locks may be. \
-         Delete ended runs with `gossipctl run delete`, create runs with --retain, or raise the quota with \
-         `gossipctl quota set {scope} --{name} N`",
+         Delete ended runs with `{GOSSIPCTL} run delete`, create runs with --retain, or raise the quota with \
+         `{GOSSIPCTL} quota set {scope} --{name} N`",
         format(used?),
         format(quota?)
     ))

@@ -2,10 +2,15 @@
 
 use gossip_client::{Error, Range, Reason, ShardSpec};
 
+use crate::invoked::GOSSIPCTL;
 use crate::parse::{ShardArg, show_range};
 
-const NUMBERS: &str = "Keys are compared as bytes, not as numbers, so 9 is after 10. Pad numbers with zeros, or use \
-                       `gossipctl run create RUN --ids FROM..TO`";
+fn numbers_hint() -> String {
+    format!(
+        "Keys are compared as bytes, not as numbers, so 9 is after 10. Pad numbers with zeros, or use \
+         `{GOSSIPCTL} run create RUN --ids FROM..TO`"
+    )
+}
 
 /// Returns warnings, or an error for an argument that would most likely be misread.
 pub(crate) fn validate(shards: &[ShardArg]) -> Result<Vec<String>, String> {
@@ -15,7 +20,7 @@ pub(crate) fn validate(shards: &[ShardArg]) -> Result<Vec<String>, String> {
     }
     let mut ranges = shards.iter().map(|shard| &shard.spec.range);
     if let Some(range) = ranges.find(|range| has_unpadded_numbers(range) && !is_reversed(range)) {
-        warnings.push(format!("{} is not a range of numbers. {NUMBERS}", show_range(range)));
+        warnings.push(format!("{} is not a range of numbers. {}", show_range(range), numbers_hint()));
     }
     Ok(warnings)
 }
@@ -54,7 +59,7 @@ pub(crate) fn explain(mut error: Error, shards: &[ShardArg]) -> Error {
     if is_range_error
         && shards.iter().map(|shard| &shard.spec.range).any(|range| is_reversed(range) || has_unpadded_numbers(range))
     {
-        error.message = format!("{}. {NUMBERS}", error.message);
+        error.message = format!("{}. {}", error.message, numbers_hint());
     }
     error
 }

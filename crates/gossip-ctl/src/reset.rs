@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::job::blocks::Block;
 use crate::job::{self, create};
 use crate::results;
@@ -84,7 +85,7 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
         // Such a worker could continue in the new job, with its old command.
         if current.run.status == RunStatus::Active && current.leased.is_some_and(|leased| leased > 0) {
             remove(client, copy).await?;
-            let message = format!("{run} has workers. Stop them, or use `gossipctl run cancel {run}` first");
+            let message = format!("{run} has workers. Stop them, or use `{GOSSIPCTL} run cancel {run}` first");
             return Err(Failure::rejected("LEASE_HELD", message));
         }
     }
@@ -231,7 +232,7 @@ fn in_the_way(run: &str, copy: &str) -> Failure {
 }
 
 fn interrupted(failure: Failure, run: &str, copy: &str) -> Failure {
-    changed(failure, &format!("The items are kept in {copy}. Repeat `gossipctl run reset {run}` with the same flags"))
+    changed(failure, &format!("The items are kept in {copy}. Repeat `{GOSSIPCTL} run reset {run}` with the same flags"))
 }
 
 fn changed(failure: Failure, advice: &str) -> Failure {

@@ -20,6 +20,7 @@ use tokio::task::spawn_blocking;
 
 use crate::args::{Global, Results};
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::job;
 use crate::job::unsplit::Unsplit;
 use description::Description;
@@ -165,15 +166,16 @@ impl Expected {
             lines.push(format!("{run}: no result for {} of {}.", number(unfinished + lost), count(self.items, "item")));
         }
         if unfinished > 0 {
-            lines.push(format!("Unfinished or failed: {}. See `gossipctl run progress {run}`.", number(unfinished)));
+            lines.push(format!("Unfinished or failed: {}. See `{GOSSIPCTL} run progress {run}`.", number(unfinished)));
         }
         lines.extend(found.damage.clone());
         match self.source {
             Source::Cluster if lost > 0 => lines.push(format!(
                 "Done, but not stored in {root}: {}. A worker ran without --results, or its files are elsewhere or \
                  damaged. Copy them here, or make only these items run again with \
-                 `gossipctl run reset {run} --keep-results {root}`.",
-                number(lost)
+                 `{GOSSIPCTL} run reset {run} --keep-results {}`.",
+                number(lost),
+                shlex::try_quote(&root.to_string()).unwrap_or_default()
             )),
             Source::Records => lines.push(format!(
                 "Neither the cluster nor {root} has the size of {run}, so results after item {} may be missing.",

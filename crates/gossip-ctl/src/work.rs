@@ -37,6 +37,7 @@ use tokio::time::sleep;
 
 use crate::args::Work;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show;
 pub(super) use dry_run::dry_run;
 pub(super) use lock::lock;
@@ -102,9 +103,9 @@ async fn warn_of_ignored_input() {
     // This fails for a device such as /dev/null.
     while let Ok(waiting) = rustix::io::ioctl_fionread(io::stdin()) {
         if waiting > 0 {
-            return worker::warn(
-                "`work` ignores its stdin. To process a list, use `gossipctl run create RUN --lines -`",
-            );
+            return worker::warn(&format!(
+                "`work` ignores its stdin. To process a list, use `{GOSSIPCTL} run create RUN --lines -`"
+            ));
         }
         sleep(POLL).await;
     }

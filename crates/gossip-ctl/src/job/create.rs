@@ -15,6 +15,7 @@ use super::sequence::Sequence;
 use super::{blocks, jsonl, table};
 use crate::args::{CsvOptions, JobInput};
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::{self, Report};
 
 /// Limits a request to 1 MiB.
@@ -136,7 +137,7 @@ fn with_remedy(mut failure: Failure, run: &str) -> Failure {
     {
         error.message += &format!(
             "\n{run} is only partly stored, has not started, and counts against the quota. Repeat this command to continue. \
-             To remove it: gossipctl run cancel {run} && gossipctl run delete {run}"
+             To remove it: {GOSSIPCTL} run cancel {run} && {GOSSIPCTL} run delete {run}"
         );
     }
     failure

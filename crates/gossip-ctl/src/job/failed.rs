@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::progress::{cause_json, cause_table, items_of, not_run, table_with_long_names};
 use crate::args::Selection;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::{self, Report, printable};
 
 /// Requests in flight, so that thousands of items do not take one round trip each.
@@ -153,7 +154,7 @@ pub(crate) async fn retry(client: &Client, selection: &Selection) -> Result<Repo
     let run = &selection.run;
     let unpark = async |shard: &str| client.unpark(client.op_id(), run, shard).await.map(drop);
     let (items, noun) = for_each_selected(client, selection, unpark).await?;
-    let hint = if items == 0 { "" } else { "; start `gossipctl work` if no worker is running" };
+    let hint = if items == 0 { String::new() } else { format!("; start `{GOSSIPCTL} work` if no worker is running") };
     Ok(show::done(format!("{run}: {} to retry{hint}", count(items, noun)), json!({ "run": run, "retried": items })))
 }
 

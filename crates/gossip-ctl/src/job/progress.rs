@@ -10,6 +10,7 @@ use gossip_common::job::{Job, ShardItems};
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::{self, Report};
 use details::Details;
 pub(super) use details::{cause_json, cause_table, table_with_long_names};
@@ -37,7 +38,7 @@ impl Progress {
     pub(crate) async fn of(client: &Client, load: RunLoad, consistency: Consistency) -> Result<Progress, Failure> {
         if load.pool {
             let run = &load.run.run;
-            let message = format!("{run} is a pool, whose items never finish; see `gossipctl run progress {run}`");
+            let message = format!("{run} is a pool, whose items never finish; see `{GOSSIPCTL} run progress {run}`");
             return Err(Failure::rejected("WRONG_RUN_KIND", message));
         }
         let counts = load.run.counts;
@@ -133,7 +134,8 @@ impl Progress {
         let mut lines = vec![text];
         if *status == RunStatus::Active && counts.active == 0 && counts.parked > 0 {
             lines.push(format!(
-                "Only failed items are left. Continue with `gossipctl run retry {run}` or `gossipctl run skip {run}`"
+                "Only failed items are left. \
+                 Continue with `{GOSSIPCTL} run retry {run}` or `{GOSSIPCTL} run skip {run}`"
             ));
         }
         lines.extend((self.not_run > 0).then(|| not_run(run, self.not_run)));
@@ -154,7 +156,7 @@ impl Progress {
             RunStatus::Failed | RunStatus::Cancelled => Some(Err(aborted(&self.load.run))),
             _ if self.not_run > 0 => incomplete(not_run(run, self.not_run)),
             _ if counts.parked > 0 => incomplete(format!(
-                "{} failed. `gossipctl run failed {run}` shows why; continue with `run retry` or `run skip`",
+                "{} failed. `{GOSSIPCTL} run failed {run}` shows why; continue with `run retry` or `run skip`",
                 count(self.failed.max(counts.parked), unit)
             )),
             // For example, someone started the run before `run create` had stored the whole list.
@@ -172,8 +174,9 @@ pub(super) fn items_of(job: &Job, ShardSummary { shard, skipped, .. }: &ShardSum
 /// Explains items whose shards are completed, although no job worker has run them.
 pub(super) fn not_run(run: &str, items: u64) -> String {
     format!(
-        "{} did not run: a worker other than `gossipctl work` completed the shard. `gossipctl run failed {run}` lists the positions. \
-         Stop that worker, and run the job again with `gossipctl run reset {run}`",
+        "{} did not run: a worker other than `gossipctl work` completed the shard. \
+         `{GOSSIPCTL} run failed {run}` lists the positions. \
+         Stop that worker, and run the job again with `{GOSSIPCTL} run reset {run}`",
         count(items, "item")
     )
 }

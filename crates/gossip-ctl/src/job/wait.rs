@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::progress::Progress;
 use crate::args::Wait;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::Report;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -36,7 +37,7 @@ pub(crate) async fn wait(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     if run == LOCKS {
-        let message = format!("{LOCKS} holds the locks, and never ends. To wait for a lock, use `gossipctl lock`");
+        let message = format!("{LOCKS} holds the locks, and never ends. To wait for a lock, use `{GOSSIPCTL} lock`");
         return Err(Failure::rejected("WRONG_RUN_KIND", message));
     }
     let warning = (has_timeout && deadline.is_none()).then_some(TIMEOUT_HINT);

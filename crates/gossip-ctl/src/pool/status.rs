@@ -7,6 +7,7 @@ use gossip_common::format::{count, number};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::{self, Report, printable};
 
 /// An item that is not being worked on.
@@ -80,7 +81,7 @@ pub(crate) async fn progress(client: &Client, run: &RunInfo, consistency: Consis
     parts.extend((pool.status != RunStatus::Active).then(|| pool.status.to_string()));
     let mut text = format!("{}: {}", run.run, parts.join(", "));
     if !problems.is_empty() {
-        text += &format!("; `gossipctl run failed {}` lists them", run.run);
+        text += &format!("; `{GOSSIPCTL} run failed {}` lists them", run.run);
     }
     if !pool.members.is_empty() {
         let row = |member: &PoolMember| {

@@ -14,6 +14,7 @@ use super::messages::Invocation;
 use super::review;
 use crate::args::Work;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::job::blocks::Block;
 use crate::job::sequence::Sequence;
 use crate::job::unsplit::Unsplit;
@@ -53,7 +54,7 @@ pub(crate) async fn dry_run(client: &Client, json: bool, args: &Work, out: &mut 
         return Err(Failure::Usage(format!("{} could not be started", count(printer.refused, "command"))));
     }
     if printer.printed == 0 {
-        printer.warn(&review::warning(format!("{run} has nothing left to run; see `gossipctl run progress {run}`")));
+        printer.warn(&review::warning(format!("{run} has nothing left to run; see `{GOSSIPCTL} run progress {run}`")));
     }
     Ok(())
 }

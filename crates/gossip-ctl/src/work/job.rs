@@ -27,6 +27,7 @@ use tokio::time::sleep;
 
 use super::worker::Worker;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::job::wait::read_with_retries;
 use crate::{results, show};
 use context::Context;
@@ -72,7 +73,9 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
         None => Err(Failure::Incomplete("failed items were retried while this worker stopped; start it again".into())),
         Some(Ok(())) if cx.health.started() == 0 => {
             let run = worker.run();
-            let text = format!("this worker ran 0 items, because all were already done. `run reset {run}` starts over");
+            let text = format!(
+                "this worker ran 0 items, because all were already done. `{GOSSIPCTL} run reset {run}` starts over"
+            );
             worker.notice(run, &text);
             Ok(())
         }
@@ -124,7 +127,7 @@ async fn stop_when_only_failures_remain(worker: &Worker) -> Infallible {
         let load = read.value;
         let is_paused = load.limit == Some(0);
         if is_paused && !was_paused {
-            let text = format!("{0} is paused; `gossipctl run limit {0} none` resumes it", worker.run());
+            let text = format!("{0} is paused; `{GOSSIPCTL} run limit {0} none` resumes it", worker.run());
             worker.log(&show::done(text, show::progress(&load.run).json));
         }
         was_paused = is_paused;

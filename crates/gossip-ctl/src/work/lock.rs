@@ -19,6 +19,7 @@ use super::supervisor::failed;
 use super::worker::{self, warn};
 use crate::args::Lock;
 use crate::failure::{Exit, Failure, local_error};
+use crate::invoked::GOSSIPCTL;
 use crate::show::printable;
 use hold::Hold;
 
@@ -119,7 +120,7 @@ fn not_locked(args: &Lock, error: Error) -> Failure {
 async fn explain_waiting(args: &Lock) -> Infallible {
     if !args.quiet && io::stderr().is_terminal() {
         sleep(SILENT_WAIT).await;
-        warn(&format!("waiting for the lock {}; `gossipctl locks` shows its holder", printable(&args.name)));
+        warn(&format!("waiting for the lock {}; `{GOSSIPCTL} locks` shows its holder", printable(&args.name)));
     }
     pending().await
 }

@@ -10,13 +10,14 @@ use serde_json::json;
 use super::job::template::mistakes;
 use crate::args::Work;
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::job;
 use crate::show::{self, Report, printable};
 
 /// Returns the warnings.
 pub(super) async fn review(client: &Client, load: &RunLoad, args: &Work) -> Result<Vec<Report>, Failure> {
     if load.run.run == LOCKS {
-        return Err(Failure::rejected("WRONG_RUN_KIND", format!("{LOCKS} holds the locks; use `gossipctl lock`")));
+        return Err(Failure::rejected("WRONG_RUN_KIND", format!("{LOCKS} holds the locks; use `{GOSSIPCTL} lock`")));
     }
     if args.children.is_some() && !load.pool {
         return Err(Failure::Usage(format!("--children needs a pool, but {} is not one", load.run.run)));

@@ -13,6 +13,7 @@ use super::shard_command::{self, Ended};
 use super::supervisor;
 use super::worker::{Worker, backoff};
 use crate::failure::Failure;
+use crate::invoked::GOSSIPCTL;
 use crate::show::{self, Report};
 
 /// The exit code that releases the shard: `EX_TEMPFAIL` in `sysexits.h`.
@@ -146,6 +147,7 @@ fn with_unpark_hint(report: Report, run: &RunInfo) -> Report {
     if run.counts.parked == 0 {
         return report;
     }
-    let hint = format!("`gossipctl run failed {0}` lists them, and `gossipctl run retry {0}` unparks them", run.run);
+    let hint =
+        format!("`{GOSSIPCTL} run failed {0}` lists them, and `{GOSSIPCTL} run retry {0}` unparks them", run.run);
     Report { text: format!("{}. {hint}", report.text), ..report }
 }

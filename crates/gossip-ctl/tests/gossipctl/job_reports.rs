@@ -187,3 +187,17 @@ fn failures_are_grouped_and_a_long_item_does_not_widen_the_table() {
     assert!(out.contains("\n3       exit code 1  cannot read {}\n"), "{out}");
     assert!(fixture.node.ctl("run progress r").out.contains("\nOnly failed items are left."));
 }
+
+#[test]
+fn a_hint_names_the_program_as_it_was_invoked_and_can_be_pasted() {
+    let fixture = Fixture::with_job("--ids 0..1");
+    expect_exit(5, fixture.worker("--tries 1", "echo 'try `gossipctl run list`' >&2; exit 1").output());
+    expect_exit(0, fixture.shell(r#"ln -s "$(command -v gossipctl)" 'my ctl'"#).output());
+
+    let (_, err) = expect_exit(5, fixture.shell("'./my ctl' wait r").output());
+    let hint = err.split('`').nth(1).unwrap();
+    assert_eq!(hint, "'./my ctl' run failed r");
+
+    let (out, _) = expect_exit(0, fixture.shell(hint).output());
+    assert!(out.contains("try `gossipctl run list`"), "the user's text is unchanged: {out}");
+}

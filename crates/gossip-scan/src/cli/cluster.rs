@@ -59,7 +59,8 @@ impl ClusterArgs {
     /// The command line of another subcommand for the same scan.
     fn command(&self, command: &str) -> String {
         let tenant = if self.tenant == "default" { String::new() } else { format!(" --tenant {}", self.tenant) };
-        format!("gossip-scan {command} --cluster {}{tenant} --run {}", self.cluster.join(","), self.run)
+        let program = gossip_flags::invocation("gossip-scan");
+        format!("{program} {command} --cluster {}{tenant} --run {}", self.cluster.join(","), self.run)
     }
 
     /// Adds the run name to an error, because a typo in it is the most likely cause.
