@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use gossip_client::{Client, Consistency, PoolMember, RunInfo, RunStatus, ShardInfo};
+use gossip_client::{Client, Consistency, PoolInfo, PoolMember, RunInfo, RunStatus, ShardInfo};
 use gossip_common::format::{count, number};
 use serde_json::{Value, json};
 
@@ -36,10 +36,16 @@ impl Problem {
     }
 }
 
-async fn problems(client: &Client, run: &RunInfo, consistency: Consistency) -> Result<Vec<Problem>, Failure> {
+async fn read_pool(
+    client: &Client,
+    run: &RunInfo,
+    consistency: Consistency,
+) -> Result<(PoolInfo, Vec<Problem>), Failure> {
     if run.status != RunStatus::Active {
-        return Ok(Vec::new());
+        let pool = client.get_pool(&run.run, consistency).await?.value;
+        return Ok((pool, Vec::new()));
     }
+
     let shards = super::shards(client, &run.run, consistency).await?;
     let clock = crate::call::clock(client, &shards).await;
     // A worker joins before it claims, so the members are read after the leases.
@@ -55,11 +61,11 @@ async fn problems(client: &Client, run: &RunInfo, consistency: Consistency) -> R
     });
     let mut problems: Vec<_> = problems.collect();
     problems.sort_by(|a, b| (a.state(), &a.shard.metadata).cmp(&(b.state(), &b.shard.metadata)));
-    Ok(problems)
+    Ok((pool, problems))
 }
 
 pub(crate) async fn failed(client: &Client, run: &RunInfo, consistency: Consistency) -> Result<Report, Failure> {
-    let problems = problems(client, run, consistency).await?;
+    let (_, problems) = read_pool(client, run, consistency).await?;
     let rows: Vec<_> = problems.iter().map(Problem::row).collect();
     Ok(Report {
         json: json!({ "run": run.run, "failed": problems.iter().map(Problem::json).collect::<Vec<_>>() }),
@@ -68,8 +74,7 @@ pub(crate) async fn failed(client: &Client, run: &RunInfo, consistency: Consiste
 }
 
 pub(crate) async fn progress(client: &Client, run: &RunInfo, consistency: Consistency) -> Result<Report, Failure> {
-    let pool = client.get_pool(&run.run, consistency).await?.value;
-    let problems = problems(client, run, consistency).await?;
+    let (pool, problems) = read_pool(client, run, consistency).await?;
     let failing = problems.iter().filter(|problem| problem.owner.is_some()).count() as u64;
     // The pool's own count does not see leases that have expired since the last write.
     let unowned = (problems.len() as u64 - failing).min(pool.items);
