@@ -93,6 +93,7 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measureme
     let name = |number: usize| format!("{number:02}");
     let shard = |number| ShardSpec::new(name(number), name(number), name(number + 1));
     client.register_shards(client.op_id(), run, (0..WORKERS).map(shard).collect(), true).await?;
+
     let term = term(client).await;
     let begun = Instant::now();
     let mut workers = JoinSet::new();
@@ -105,6 +106,7 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measureme
         }
         stop.send_replace(true);
     });
+
     for number in 0..WORKERS {
         workers.spawn(work(client.clone(), run.to_owned(), name(number), stopped.clone()));
     }
@@ -115,6 +117,7 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measureme
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),
         }
     }
+
     let seconds = begun.elapsed().as_secs_f64();
     took.sort_unstable();
     Ok(Measurements { seconds, latencies: took, elections: self::term(client).await.saturating_sub(term) })

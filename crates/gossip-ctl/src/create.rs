@@ -17,6 +17,7 @@ pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: boo
     if let Some(retention) = retain {
         check_retention(client, retention).await?;
     }
+
     let mut report = if pool {
         pool::items::create(client, op, &run, metadata, input.lines.as_deref()).await?
     } else if input.is_given() {
@@ -24,6 +25,7 @@ pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: boo
     } else {
         outcome::mutate(op, async { Ok(show::run(&client.create_run(op, &run, metadata.into_bytes()).await?)) }).await?
     };
+
     if let Some(retention) = retain {
         client.set_run_retention(client.op_id(), &run, Some(retention)).await.map_err(|error| {
             let time = humantime::format_duration(retention);
@@ -36,6 +38,7 @@ pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: boo
         })?;
         show::add(&mut report.json, json!({ "retention_ms": retention.as_millis() as u64 }));
     }
+
     let warnings = quota::warnings(client).await;
     // With --json, stderr is reserved for the error object.
     for warning in warnings.iter().filter(|_| !is_json) {
@@ -47,7 +50,8 @@ pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: boo
     Ok(report)
 }
 
-/// Tries the request on a run that does not exist, so that a cluster that would refuse it does so before anything is created.
+/// Tries the request on a run that does not exist, so that a cluster that would refuse it does so
+/// before anything is created.
 async fn check_retention(client: &Client, retention: Duration) -> Result<(), Error> {
     let op = client.op_id();
     match client.set_run_retention(op, &op.to_string(), Some(retention)).await {

@@ -140,6 +140,7 @@ impl Failure {
             };
             print_error(err, &format!("{text}\n"), exit)
         };
+
         match self {
             Failure::Partial { errors, total } => {
                 let (text, exit) = describe_partial(errors, *total);

@@ -18,6 +18,7 @@ pub(crate) async fn list(client: &Client, consistency: Consistency) -> Result<Re
         Err(error) => return Err(error),
     };
     locks.sort_by(|a, b| a.shard.metadata.cmp(&b.shard.metadata));
+
     let held = locks.iter().filter_map(|LockInfo { shard: lock, acquired_ms, .. }| {
         let lease = lock.lease.as_ref().filter(|lease| clock < lease.deadline_ms)?;
         let name = String::from_utf8_lossy(&lock.metadata);
@@ -37,6 +38,7 @@ pub(crate) async fn list(client: &Client, consistency: Consistency) -> Result<Re
         });
         Some((row, object))
     });
+
     let (rows, objects): (Vec<_>, Vec<_>) = held.unzip();
     Ok(Report {
         json: json!({ "locks": objects }),

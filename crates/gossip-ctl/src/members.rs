@@ -64,6 +64,7 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     let view = client.view().await?;
     let status = client.status().await?;
     let op = |member: &Member| OpId::again(replacement::op_id(&status.cluster_id, member.node_id));
+
     let address = match view.members.iter().find(|member| member.node == name) {
         Some(member) => {
             if client.pinned(&member.address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
@@ -82,6 +83,7 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
             former.address.clone()
         }
     };
+
     match client.add_node(name, &address).await.or_else(already_applied) {
         Ok(id) => Ok((id, address)),
         Err(error) => {

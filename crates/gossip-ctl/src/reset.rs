@@ -1,8 +1,8 @@
 //! `run reset`: deletes a job and creates it again, so that all of its items run again.
 //!
-//! The cluster may have the only copy of the list. So the job is first copied to a second run, which is removed last. At
-//! every step one of the two runs has all items, and repeating the command continues from there. A lease on the copy keeps
-//! a concurrent reset from removing it.
+//! The cluster may have the only copy of the list. So the job is first copied to a second run, which is removed last.
+//! At every step one of the two runs has all items, and repeating the command continues from there.
+//! A lease on the copy keeps a concurrent reset from removing it.
 
 mod keep;
 
@@ -47,6 +47,7 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
     // A name has at most 128 characters.
     let copy = &format!("{run:.122}.reset");
     let (mut plan, is_resumed) = plan(client, run, copy).await?;
+
     let mut usage = None;
     match keep_results {
         // The id selects the job's subfolder of results.
@@ -63,6 +64,7 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
             usage = job::last_usage(client, run, |_| true).await?;
         }
     }
+
     let prepared = async {
         let guard = make_copy(client, copy, &plan).await?;
         Ok((guard, load(client, run).await?))
@@ -78,6 +80,7 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
             return Err(explain(failure, &format!("{run} was not reset. A reset first copies the job to {copy}")));
         }
     };
+
     if let Some(current) = &current {
         if !job::of(&current.run)?.is_some_and(|job| has_same_items(&job, &plan.job)) {
             return Err(in_the_way(run, copy));
@@ -89,6 +92,7 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
             return Err(Failure::rejected("LEASE_HELD", message));
         }
     }
+
     let replaced = async {
         if current.is_some_and(|current| current.run.status != RunStatus::Open) {
             guard.check().map_err(|lost| Failure::Internal(format!("{lost}; repeat this command")))?;
@@ -100,11 +104,13 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
         Ok(info)
     };
     let info = replaced.await.map_err(|failure| interrupted(failure, run, copy))?;
+
     let mut kept = 0;
     if let Some(root) = keep_results {
         let advice = "Some items with a result would run again. Stop the workers, and repeat this command";
         kept = keep_stored(client, &info, &plan, root, usage).await.map_err(|failure| changed(failure, advice))?;
     }
+
     let mut json = show::run(&info).json;
     show::add(&mut json, json!({ "items": plan.job.items, "kept": kept }));
     Ok(show::done(format!("{run}: {} to run again", count(plan.job.items - kept, "item")), json))
@@ -132,7 +138,8 @@ async fn keep_stored(
     Ok(kept.iter().map(|items| items.end - items.start).sum())
 }
 
-/// Reads the job from its run. If an interrupted reset has deleted that run, reads it from the copy, and returns `true`.
+/// Reads the job from its run. If an interrupted reset has deleted that run,
+/// reads it from the copy, and returns `true`.
 async fn plan(client: &Client, run: &str, copy: &str) -> Result<(Plan, bool), Failure> {
     let original = load(client, run).await?;
     let mut saved = None;

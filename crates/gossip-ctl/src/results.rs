@@ -82,8 +82,8 @@ pub(crate) async fn print(client: &Client, global: &Global, args: Results, out: 
     Ok(())
 }
 
-/// Records in the folder that the job has ended. Fails if the folder lacks results, unless other workers may have stored
-/// them in their own folders. It then returns a warning.
+/// Records in the folder that the job has ended. Fails if the folder lacks results,
+/// unless other workers may have stored them in their own folders. It then returns a warning.
 pub(crate) async fn finish(
     client: &Client,
     run: &str,

@@ -79,6 +79,7 @@ pub(super) fn statuses(
         "CERTIFICATE",
         "VERSION",
     ];
+
     let row = |(endpoint, status): &(String, Result<NodeStatus, gossip_client::Error>)| match status {
         Ok(status) => vec![
             endpoint.clone(),
@@ -102,6 +103,7 @@ pub(super) fn statuses(
             row
         }
     };
+
     let json = nodes.iter().map(|(endpoint, status)| match status {
         Ok(status) => status_json(endpoint, status, view),
         Err(error) => no_response_json(endpoint, error),
@@ -109,6 +111,7 @@ pub(super) fn statuses(
     let rows: Vec<_> = nodes.iter().map(row).collect();
     let majority = majority::majority(nodes, view.filter(|_| leader(nodes).is_some()));
     let warnings = view.map(members::warnings).unwrap_or_default();
+
     let mut lines = vec![table(&HEAD, &rows)];
     lines.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.push(majority.text);

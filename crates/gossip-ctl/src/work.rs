@@ -1,9 +1,9 @@
-//! `gossipctl work` and `gossipctl lock`: run any command under a lease. The `job` and `pool` modules run it for each item, the
-//! `shards` module for each shard of any other run, and the `lock` module once.
+//! `gossipctl work` and `gossipctl lock`: run any command under a lease. The `job` and `pool` modules run it
+//! for each item, the `shards` module for each shard of any other run, and the `lock` module once.
 //!
-//! Two gossipctl processes run each command. This one talks to the cluster and sends the lease deadline to the *supervisor*,
-//! which starts the command. The supervisor stops the command and its descendants before that deadline, or when this
-//! process dies. So no failure here can leave a command running after its lease.
+//! Two gossipctl processes run each command. This one talks to the cluster and sends the lease deadline
+//! to the *supervisor*, which starts the command. The supervisor stops the command and its descendants before that
+//! deadline, or when this process dies. So no failure here can leave a command running after its lease.
 
 mod checkpoint_pipe;
 mod control;
@@ -111,7 +111,8 @@ async fn warn_of_ignored_input() {
     }
 }
 
-/// Runs an internal subcommand that `gossipctl` uses for its child processes. Returns `None` for any other command line.
+/// Runs an internal subcommand that `gossipctl` uses for its child processes.
+/// Returns `None` for any other command line.
 pub(super) fn run_internal(line: &[OsString]) -> Option<io::Result<()>> {
     let (word, rest) = line.get(1..)?.split_first()?;
     match word.to_str()? {

@@ -1,6 +1,8 @@
-//! Stores a list in the cluster. Each root shard's metadata is a block: its items, NUL-terminated and compressed with zlib.
+//! Stores a list in the cluster. Each root shard's metadata is a block:
+//! its items, NUL-terminated and compressed with zlib.
 //!
-//! A block starts with the position of its first item, because a shard that was split off does not store its root's range.
+//! A block starts with the position of its first item,
+//! because a shard that was split off does not store its root's range.
 //! If the items have columns, each block has two entries before them: an empty one, which is never an item, and the
 //! [`Layout`] as JSON.
 

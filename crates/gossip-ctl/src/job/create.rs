@@ -1,7 +1,7 @@
 //! `run create` for a job: creates the run, registers its shards and starts it.
 //!
-//! Every step starts from the run's current state. So the command can be repeated after an interruption, or run on several
-//! machines at once.
+//! Every step starts from the run's current state. So the command can be repeated after an interruption,
+//! or run on several machines at once.
 
 use gossip_client::{Client, Consistency, Reason, RunInfo, RunStatus, ShardSpec};
 use gossip_common::format::count;

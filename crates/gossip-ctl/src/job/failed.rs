@@ -180,6 +180,7 @@ async fn for_each_selected(
 ) -> Result<(u64, &'static str), Failure> {
     let Selection { run, items: names } = selection;
     let (entries, noun) = entries(client, run, false, Consistency::Linearizable).await?;
+
     let (completed, entries): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.is_not_run);
     let is_named = names.iter().any(|name| completed.iter().any(|entry| entry.is_named(name)));
     if is_named || (entries.is_empty() && !completed.is_empty()) {
@@ -188,6 +189,7 @@ async fn for_each_selected(
     if let Some(unknown) = names.iter().find(|name| !entries.iter().any(|entry| entry.is_named(name))) {
         return Err(Failure::rejected("SHARD_NOT_PARKED", format!("{unknown:?} is not a failed {noun} of {run}")));
     }
+
     let is_selected = |entry: &&Entry| names.is_empty() || names.iter().any(|name| entry.is_named(name));
     let (entries, others): (Vec<_>, Vec<_>) = entries.iter().partition(is_selected);
     let shards: BTreeSet<_> = entries.iter().map(|entry| entry.shard.shard.as_str()).collect();
@@ -200,6 +202,7 @@ async fn for_each_selected(
         );
         return Err(Failure::rejected("INVALID_ARGUMENT", message));
     }
+
     let changes = stream::iter(shards).map(|shard| change(shard));
     changes.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
     Ok((entries.iter().map(|entry| entry.items()).sum(), noun))

@@ -13,6 +13,7 @@ const MAX_KEY_BYTES: usize = 2_048;
 
 pub(super) fn parse(bytes: Vec<u8>) -> Result<List, String> {
     let text = text::decode(bytes, None).map_err(|error| error.describe("save the file as UTF-8"))?;
+
     let mut list = List::default();
     let mut keys = Some(Vec::new());
     let mut last = Value::Null;
@@ -24,6 +25,7 @@ pub(super) fn parse(bytes: Vec<u8>) -> Result<List, String> {
         }
         list.push(line.as_bytes(), number)?;
         last = serde_json::from_str(line).map_err(|error| invalid(number, &error))?;
+
         let members = layout::members(line).unwrap_or_default();
         let mut seen = BTreeSet::new();
         for (key, _) in &members {
@@ -36,6 +38,7 @@ pub(super) fn parse(bytes: Vec<u8>) -> Result<List, String> {
             }
         }
     }
+
     const CONVERT: &str = "To make each element an item, convert the file with: jq -c '.[]'";
     match (list.count, last.as_array()) {
         (0, _) => return Err("the list is empty".into()),

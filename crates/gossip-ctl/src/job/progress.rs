@@ -87,6 +87,7 @@ impl Progress {
     pub(crate) fn report(&self, rate: Option<f64>) -> Report {
         let run = &self.load.run;
         let time_left = rate.and_then(|rate| Duration::try_from_secs_f64(self.left as f64 / rate).ok());
+
         let unit = if self.is_job { "" } else { " shards" };
         let mut parts = vec![format!("{} of {}{unit}", format::number(self.done), format::number(self.total))];
         parts.extend(rate.filter(|rate| *rate > 0.0).map(speed));
@@ -108,6 +109,7 @@ impl Progress {
             (RunStatus::Done, _) if self.not_run > 0 => {}
             (status, _) => parts.push(status.to_string()),
         }
+
         let mut json = show::progress(run).json;
         show::add(
             &mut json,

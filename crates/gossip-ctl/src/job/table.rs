@@ -24,11 +24,13 @@ pub(super) fn parse(bytes: Vec<u8>, options: &CsvOptions) -> Result<List, String
     if options.quoting.is_none() {
         list.notes.extend(source.check_joined_rows()?);
     }
+
     let sample: Vec<Row> = source.rows().take(SAMPLE_ROWS).collect::<Result<_, _>>()?;
     let first = sample.first().ok_or_else(|| match options.header_line {
         Some(line) => format!("there is no row on line {line} or below it"),
         None => "the table is empty".into(),
     })?;
+
     let header = match options.header_line {
         _ if options.no_header => None,
         Some(line) if first.line != line => return Err(format!("line {line} is empty, so it is not the header")),
@@ -42,10 +44,12 @@ pub(super) fn parse(bytes: Vec<u8>, options: &CsvOptions) -> Result<List, String
             row.excerpt()
         ));
     }
+
     let columns = match header {
         Some(index) => names(&sample[index], &sample[index + 1..])?,
         None => (1..=first.cells.len()).map(|number| number.to_string()).collect(),
     };
+
     let form = Form {
         first: header.map_or(first, |index| &sample[index]),
         width: columns.len(),
@@ -122,6 +126,7 @@ impl Form<'_> {
         let mut repeated = Vec::new();
         let mut with_spaces = None;
         let mut last = None;
+
         for row in rows {
             let row = row?;
             if self.is_detected && header::repeats(self.first, &row) {
@@ -137,6 +142,7 @@ impl Form<'_> {
                 repeated.push(row.line);
                 continue;
             }
+
             self.check_width(&row)?;
             let cell = |index| if is_padded { row.cell(index) } else { row.cells.get(index).unwrap_or_default() };
             let cells: Vec<&str> = (0..self.width).map(cell).collect();
@@ -144,6 +150,7 @@ impl Form<'_> {
             list.push(layout::join(&cells).as_bytes(), row.line)?;
             last = Some(row);
         }
+
         let line = self.first.line;
         let last = last.ok_or_else(|| format!("the table has no rows below its header on line {line}"))?;
         if self.is_detected && header::is_total(&last) {
@@ -153,6 +160,7 @@ impl Form<'_> {
                 last.excerpt()
             ));
         }
+
         if let Some(first) = repeated.first() {
             let times = count(repeated.len() as u64, "time");
             list.notes.push(format!("the header is repeated {times}, first on line {first}, and is not an item"));

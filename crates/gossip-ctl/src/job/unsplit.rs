@@ -1,6 +1,7 @@
 //! Failed items that stay in their shard, because a quota does not allow splitting them off.
 //!
-//! The shard's cursor stays at the first such item, and its token records what has happened beyond it. A worker that does not
+//! The shard's cursor stays at the first such item, and its token records what has happened beyond it.
+//! A worker that does not
 //! know this record therefore repeats items, and never omits one. The shard is parked once only failed items remain.
 
 use std::ops::Range;

@@ -40,16 +40,19 @@ pub(crate) async fn wait(
         let message = format!("{LOCKS} holds the locks, and never ends. To wait for a lock, use `{GOSSIPCTL} lock`");
         return Err(Failure::rejected("WRONG_RUN_KIND", message));
     }
+
     let warning = (has_timeout && deadline.is_none()).then_some(TIMEOUT_HINT);
     // With --json, stderr is reserved for the error object.
     if let Some(warning) = warning.filter(|_| !json) {
         let _ = writeln!(io::stderr(), "gossipctl: {warning}");
     }
+
     let mut printer = Printer { out, json, warning, is_live: !json && io::stdout().is_terminal(), last: None };
     let Some(deadline) = *deadline else { return follow(client, run, &mut printer).await };
     if let Ok(outcome) = timeout(deadline, follow(client, run, &mut printer)).await {
         return outcome;
     }
+
     // The run may have ended since the last poll.
     let time = humantime::format_duration(deadline);
     let message = match timeout(LAST_READ, read_with_retries(client, run)).await {

@@ -175,7 +175,8 @@ pub(super) struct Record {
     pub(super) bytes: Range<u64>,
 }
 
-/// Adds a file's records, up to the first one that is incomplete. A writer may have died there, or may still be writing.
+/// Adds a file's records, up to the first one that is incomplete.
+/// A writer may have died there, or may still be writing.
 /// After a damaged header, it searches for the next intact one.
 pub(super) fn scan(path: &Path, index: usize, records: &mut Vec<Record>) -> io::Result<()> {
     let file = File::open(path)?;
@@ -185,12 +186,14 @@ pub(super) fn scan(path: &Path, index: usize, records: &mut Vec<Record>) -> io::
     if size < offset {
         return Ok(());
     }
+
     let mut magic = [0; MAGIC.len()];
     reader.read_exact(&mut magic)?;
     // Any other difference is damage, which the records' checksums cover.
     if matches!(magic.strip_prefix(&MAGIC[..MAGIC.len() - 1]), Some([b'2'..=b'9'])) {
         return Err(io::Error::other("the file is from a newer version"));
     }
+
     let mut header = [0; HEADER];
     while size - offset >= HEADER as u64 + TRAILER {
         reader.read_exact(&mut header)?;
@@ -201,6 +204,7 @@ pub(super) fn scan(path: &Path, index: usize, records: &mut Vec<Record>) -> io::
             offset += 1;
             continue;
         }
+
         offset += HEADER as u64;
         if length > size - offset - TRAILER {
             break;

@@ -1,8 +1,9 @@
 //! Chooses the one record that counts for each item.
 //!
-//! An item has several records if a worker died between a result and its checkpoint, or wrote after it had lost its lease. The
-//! worker whose checkpoint made the item done was its last holder, so it had the highest fence. A batch's output cannot be
-//! divided, so a record counts either for all of its items or for none.
+//! An item has several records if a worker died between a result and its checkpoint,
+//! or wrote after it had lost its lease. The worker whose checkpoint made the item done was its last holder,
+//! so it had the highest fence. A batch's output cannot be divided,
+//! so a record counts either for all of its items or for none.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -28,6 +28,7 @@ pub(crate) async fn dry_run(client: &Client, json: bool, args: &Work, out: &mut 
             "--dry-run prints a command for each item, so it cannot be used with --persistent".into(),
         ));
     }
+
     let run = &args.run;
     let load = client.run_load(run, Consistency::Linearizable).await?.value;
     match load.run.status {
@@ -35,10 +36,12 @@ pub(crate) async fn dry_run(client: &Client, json: bool, args: &Work, out: &mut 
         RunStatus::Failed | RunStatus::Cancelled => return Err(progress::aborted(&load.run)),
         _ => {}
     }
+
     let mut printer = Printer { out, json, is_terminal: io::stdout().is_terminal(), printed: 0, refused: 0 };
     for warning in review::review(client, &load, args).await? {
         printer.warn(&warning);
     }
+
     let page = async |after: Option<String>| {
         client
             .list_shards(run, Some(ShardStatus::Active), after.as_deref(), pages::SIZE, Consistency::Linearizable)
@@ -46,10 +49,12 @@ pub(crate) async fn dry_run(client: &Client, json: bool, args: &Work, out: &mut 
     };
     let mut shards = pages::all(page).await?.value;
     shards.sort_by(|a, b| a.range.cmp(&b.range));
+
     match job::of(&load.run)?.filter(|_| !load.pool) {
         Some(job) => print_job(&mut printer, &job, &shards, args)?,
         None => print_shards(&mut printer, &load, &shards, args)?,
     }
+
     if printer.refused > 0 {
         return Err(Failure::Usage(format!("{} could not be started", count(printer.refused, "command"))));
     }
@@ -139,6 +144,7 @@ impl Printer<'_> {
             }
         };
         self.printed += 1;
+
         let texts: Vec<_> = command.iter().map(|word| word.to_string_lossy()).collect();
         let variables = variables.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
         if self.json {
@@ -147,6 +153,7 @@ impl Printer<'_> {
             let json = json!({ "item": item, "fields": fields, "command": texts, "variables": variables });
             return writeln!(self.out, "{json}");
         }
+
         let quoter = shlex::bytes::Quoter::new().allow_nul(true);
         let quote =
             |word: &std::ffi::OsStr| quoter.quote(word.as_encoded_bytes()).map(Vec::from).map_err(io::Error::other);
@@ -159,6 +166,7 @@ impl Printer<'_> {
         for word in &command {
             words.push(quote(word)?);
         }
+
         let mut line = words.join(&b' ');
         if self.is_terminal {
             line = printable(&String::from_utf8_lossy(&line)).into_bytes();

@@ -9,8 +9,8 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::getppid;
 
-/// Replaces this process with the command, which the kernel kills when the supervisor dies. `line` is the supervisor's process id,
-/// followed by the command. Returns why that failed.
+/// Replaces this process with the command, which the kernel kills when the supervisor dies.
+/// `line` is the supervisor's process id, followed by the command. Returns why that failed.
 pub(super) fn exec(line: &[OsString]) -> io::Error {
     let [parent, program, arguments @ ..] = line else { return io::Error::other("no command") };
     if let Err(error) = prctl::set_pdeathsig(Signal::SIGKILL) {

@@ -41,6 +41,7 @@ const END_POLL: Duration = Duration::from_millis(250);
 pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
     worker.drain_on_signal()?;
     let cx = Context::new(worker, job).await?;
+
     let slot = async |slot| {
         let mut runner = Runner::new(slot);
         let outcome = process_shards(&cx, &mut runner).await;
@@ -56,9 +57,11 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
     };
     cx.output.end_progress().await;
     outcome?;
+
     if worker.shutdown.signal().is_some() {
         return Ok(());
     }
+
     let progress = read_with_retries(&worker.client, worker.run()).await?;
     worker.log(&progress.report(None));
     let outcome = progress.outcome();
@@ -68,6 +71,7 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
     {
         worker.notice(worker.run(), &warning);
     }
+
     match outcome {
         None if worker.shutdown.was_drained_by_signal() => Err(worker.drained()),
         None => Err(Failure::Incomplete("failed items were retried while this worker stopped; start it again".into())),

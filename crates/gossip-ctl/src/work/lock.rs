@@ -95,7 +95,8 @@ async fn acquire(client: &Client, args: &Lock) -> Result<LeaseGuard, Error> {
         let options =
             LeaseOptions { wait: wait.saturating_sub(started.elapsed()), ..worker::lease_options(args.lease) };
         let guard = client.lock_for(&args.name, &holder, first_lease, options).await?;
-        // After a slow response, the command would get SIGTERM before the first renewal, which is due in a third of the lease.
+        // After a slow response, the command would get SIGTERM before the first renewal,
+        // which is due in a third of the lease.
         if guard.remaining() > args.lease.min(first_lease) / 3 + worker::notice(args.lease) {
             return Ok(guard);
         }

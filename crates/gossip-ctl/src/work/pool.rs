@@ -1,4 +1,5 @@
-//! The worker loop for a pool: one command per owned item, restarted whenever it exits. `gossip-client` does the balancing.
+//! The worker loop for a pool: one command per owned item, restarted whenever it exits.
+//! `gossip-client` does the balancing.
 
 mod duplicate_name;
 
@@ -118,6 +119,7 @@ impl Pool<'_> {
                 health.send_replace(Health::Good);
             }
         };
+
         while item.stopping().now_or_never().is_none() && !self.worker.shutdown.is_stopping() {
             let started = Instant::now();
             let mut run = pin!(self.run_once(item, &cursor, &health));
@@ -131,6 +133,7 @@ impl Pool<'_> {
             if matches!(*health.borrow(), Health::Delayed(_)) {
                 health.send_replace(Health::Good);
             }
+
             let failure = match ended {
                 Ended::Stopped => return,
                 Ended::Abandoned if item.guard().check().is_err() => return,
@@ -147,6 +150,7 @@ impl Pool<'_> {
                     return self.worker.shutdown.drain();
                 }
             };
+
             match failure {
                 None => recover(&mut failures),
                 Some(failure) => {
@@ -158,6 +162,7 @@ impl Pool<'_> {
                     }
                 }
             }
+
             tokio::select! {
                 () = item.stopping() => return,
                 () = sleep(backoff(RESTART_DELAY, failures)) => {}

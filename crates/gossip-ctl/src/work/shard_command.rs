@@ -75,6 +75,7 @@ pub(super) async fn supervise(
     let mut supervisor = Supervisor::start(&worker.client, shard_supervisor::SUPERVISE, worker.policy(role), |_| {})?;
     let mut running = Running { guard, has_ended: false };
     supervisor.requests.send(&Request::Run(invocation.clone(), control.deadline())).await;
+
     let mut stop = pin!(stop.fuse());
     let ended = loop {
         tokio::select! {
@@ -107,6 +108,7 @@ pub(super) async fn supervise(
             },
         }
     };
+
     supervisor.finish().await?;
     running.end();
     ended

@@ -1,4 +1,5 @@
-//! The supervisor of the command for a shard, or for an item of a pool. It also forwards the command's checkpoints and stderr.
+//! The supervisor of the command for a shard, or for an item of a pool.
+//! It also forwards the command's checkpoints and stderr.
 //!
 //! If the supervisor is killed, the kernel kills the command.
 

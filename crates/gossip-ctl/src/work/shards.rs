@@ -28,6 +28,7 @@ const SILENT_WAIT: Duration = Duration::from_secs(3);
 pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
     worker.reject_job_flags("has shards from `shard register`")?;
     worker.drain_on_signal()?;
+
     // The number of consecutive commands that ended without progress.
     let failures = Cell::new(0);
     let busy = Cell::new(0);
@@ -48,10 +49,12 @@ pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
         }
         Ok(())
     };
+
     tokio::select! {
         outcome = worker.in_parallel(slot) => outcome?,
         never = explain_waiting(worker, &busy) => match never {},
     }
+
     if worker.shutdown.signal().is_some() {
         return Ok(());
     }
@@ -76,6 +79,7 @@ async fn process(
     let (ended, has_moved) = shard_command::run(worker, guard, slot).await.map_err(supervisor::failed)?;
     let log = |end, reason: &str| log_outcome(worker, guard, end, reason);
     failures.set(if has_moved { 1 } else { failures.get().saturating_add(1) });
+
     match ended {
         Ended::Abandoned => log("left", "the lease may have been lost; another worker will continue"),
         Ended::Stopped | Ended::Exited { cause: Cause::ExitCode(TRY_LATER), .. } => {

@@ -25,7 +25,8 @@ use super::worker::warn;
 use crate::failure::Failure;
 use crate::show::printable;
 
-/// The name in `ps`. It differs from `gossipctl`, so that the supervisor survives `pkill gossipctl` and can kill the command.
+/// The name in `ps`. It differs from `gossipctl`,
+/// so that the supervisor survives `pkill gossipctl` and can kill the command.
 const NAME: &str = "gossip-supervisor";
 
 /// The grace of a command whose supervisor was killed, and the time between checks. It fits into the shortest lease.

@@ -7,7 +7,8 @@ use super::super::Failure;
 use super::super::parse;
 use super::environment::{CURSOR, END, START};
 
-/// Prints the lines of `input` that the current shard (from the environment) has yet to process, sorted and deduplicated.
+/// Prints the lines of `input` that the current shard (from the environment) has yet to process,
+/// sorted and deduplicated.
 pub(in super::super) fn todo(input: impl BufRead, out: &mut dyn Write) -> Result<(), Failure> {
     let [start, end, cursor] = [START, END, CURSOR].map(key);
     let mut out = BufWriter::new(out);

@@ -117,7 +117,8 @@ impl Worker {
         }
     }
 
-    /// Runs `--jobs` copies of a loop, which are numbered from 1. When one ends, the others finish their current command and end too.
+    /// Runs `--jobs` copies of a loop, which are numbered from 1.
+    /// When one ends, the others finish their current command and end too.
     pub(super) async fn in_parallel(&self, work: impl AsyncFn(u16) -> Result<(), Failure>) -> Result<(), Failure> {
         let slot = async |slot| {
             let outcome = work(slot).await;

@@ -1,4 +1,5 @@
-//! The limit that gRPC sets: the messages of the lease cycle on a bare tonic stream, to one process that responds at once.
+//! The limit that gRPC sets: the messages of the lease cycle on a bare tonic stream,
+//! to one process that responds at once.
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it. Also etcd's own lock.
+//! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it.
+//! Also etcd's own lock.
 
 use std::convert::Infallible;
 use std::path::Path;

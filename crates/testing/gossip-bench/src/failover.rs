@@ -77,6 +77,7 @@ async fn reconnect_once<const TLS: bool>() -> Result<[Duration; 4]> {
     let mut endpoints = service.endpoints();
     endpoints.sort_by_key(|endpoint| *endpoint != leader);
     let clients = (0..CLIENTS).map(|_| service.client(endpoints.clone())).collect::<Result<Vec<_>>>()?;
+
     let (connected_sender, connected) = oneshot::channel();
     let (killed_sender, killed) = oneshot::channel();
     let load = async move {
@@ -92,11 +93,13 @@ async fn reconnect_once<const TLS: bool>() -> Result<[Duration; 4]> {
         calls.join_all().await.into_iter().collect::<Result<()>>()?;
         anyhow::Ok((killed.elapsed(), thread_cpu_time()? - cpu_before))
     };
+
     // Runs on another thread, so that the handshakes do not delay the client that measures the first acquire.
     let load = spawn_blocking(|| Builder::new_current_thread().enable_all().build()?.block_on(load));
     if connected.await.is_err() {
         return Err(load.await?.err().context("the clients did not connect")?);
     }
+
     let followers_cpu = || -> Result<f64> {
         service.servers().iter().filter(|server| server.endpoint != leader).map(|server| server.cpu_seconds()).sum()
     };

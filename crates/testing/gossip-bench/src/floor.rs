@@ -15,8 +15,8 @@ pub(crate) fn parallel_syncs() -> Result<Duration> {
     Ok(median_time(syncer()?)?.max(other.join().expect("syncing does not panic")?))
 }
 
-/// A write to a majority of three nodes. A client sends one byte over TCP. The leader forwards it to one follower, both sync, and
-/// the responses travel back.
+/// A write to a majority of three nodes. A client sends one byte over TCP.
+/// The leader forwards it to one follower, both sync, and the responses travel back.
 pub(crate) fn replicated_write() -> Result<Duration> {
     let mut follower = serve(syncer()?)?;
     let mut sync = syncer()?;
@@ -28,8 +28,8 @@ pub(crate) fn replicated_write() -> Result<Duration> {
     median_time(|| leader.write_all(&[0]).and_then(|()| leader.read_exact(&mut [0])))
 }
 
-/// Syncs a file periodically while `task` runs, and returns the slowest sync. While the disk stalls, no durable call can be
-/// faster than that.
+/// Syncs a file periodically while `task` runs, and returns the slowest sync.
+/// While the disk stalls, no durable call can be faster than that.
 pub(crate) async fn slowest_sync<T>(task: impl Future<Output = T>) -> Result<(T, Duration)> {
     let (running, ended) = channel::<()>();
     let mut sync = syncer()?;

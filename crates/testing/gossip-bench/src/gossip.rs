@@ -71,17 +71,20 @@ impl<const TLS: bool> Gossip<TLS> {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let program = setup.program.clone().map_or_else(|| program_under_test("gossip-worker"), Ok)?;
         let tls = TLS.then(|| Self::create_certificates(folder)).transpose()?;
+
         let mut addresses = gossip_programs::free_addresses(if setup.metrics { 2 * setup.nodes } else { setup.nodes });
         let metrics_addresses = addresses.split_off(setup.nodes);
         let peers = peer_addresses(network, &addresses).await?;
         let peers: Vec<String> = (1..).zip(peers).map(|(n, address)| format!("n{n}={address}")).collect();
+
         let words = [&setup.wrapper[..], &[program.into()], &setup.flags].concat();
         let start = |(n, address): (usize, &String)| {
             let mut command = Command::new(&words[0]);
             command.args(&words[1..]);
             command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
             command.arg(folder.join(format!("n{n}")));
-            // No quota may limit a benchmark. Earlier releases would reject the flag for the memory, but ignore its variable.
+            // No quota may limit a benchmark.
+            // Earlier releases would reject the flag for the memory, but ignore its variable.
             command.args(["--shards-per-tenant", "100000000"]).env("GOSSIP_MEMORY_MIB", "1000000");
             if let Some(address) = metrics_addresses.get(n - 1) {
                 command.args(["--metrics-listen", address]);
@@ -93,6 +96,7 @@ impl<const TLS: bool> Gossip<TLS> {
             }
             Server::start(command, address.clone(), &folder.join(format!("n{n}.log")))
         };
+
         let servers = (1..).zip(&addresses).map(start).collect::<Result<Vec<_>>>()?;
         let service = Gossip { servers, metrics_addresses, tls, _temporary: temporary };
         service.leader().await?;

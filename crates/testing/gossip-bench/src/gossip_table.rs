@@ -104,10 +104,12 @@ fn print_troubles(sizes: &[Size]) {
     println!("counted on the healthy nodes. Heals: the minute after the partition ends.");
     let [stall, deaf, mute, heals] = ["stall", "deaf", "mute", "heals"];
     println!("      n  loss  runs {stall:>16}  dead {deaf:>16} {heals:>16}  dead {mute:>16} {heals:>16}  dead");
+
     for size in sizes {
         for loss in [0.0, 0.1] {
             let plans = || (0..size.troubled).map(|seed| Plan { seed, loss, ..Plan::default() });
             print!("{:7} {:4.0}% {:5}", size.nodes, loss * 100.0, size.troubled);
+
             let stalls: Vec<FalsePositives> = plans().map(|plan| stalling(size.nodes, plan)).collect();
             let everybody =
                 |false_positives: &FalsePositives| false_positives.suspicions + false_positives.suspicions_by_faulty;
@@ -119,6 +121,7 @@ fn print_troubles(sizes: &[Size]) {
                     .map(|false_positives| false_positives.deaths + false_positives.deaths_by_faulty)
                     .sum::<usize>()
             );
+
             for cut in [Cut::Inbound, Cut::Outbound] {
                 let cuts: Vec<_> = plans().map(|plan| one_way(size.nodes, plan, cut)).collect();
                 print!(" {}", mean_and_most(cuts.iter().map(|cut| cut.during.suspicions)));

@@ -1,7 +1,7 @@
 //! Benchmarks against comparable systems, on one machine in one run: `make bench`.
 //!
-//! The history checker is compared with Porcupine and clojure-reader, the scanner with gitleaks, and the service with ZooKeeper, etcd and
-//! PostgreSQL. Absolute figures vary between runs, so compare the ratios.
+//! The history checker is compared with Porcupine and clojure-reader, the scanner with gitleaks,
+//! and the service with ZooKeeper, etcd and PostgreSQL. Absolute figures vary between runs, so compare the ratios.
 
 mod cost;
 mod echo;
@@ -146,7 +146,8 @@ enum Benchmark {
     Throughput,
     /// CPU and disk use when idle, at 100 writes a second and with 10,000 held leases, against etcd
     Steady,
-    /// Instructions and system calls of one commit; exits with 1 if they are 5 % above --last-release, and with 2 if it cannot count
+    /// Instructions and system calls of one commit; exits with 1 if they are 5 % above --last-release,
+    /// and with 2 if it cannot count
     Cost,
     /// The time without a leader, against etcd
     Failover,
@@ -216,7 +217,8 @@ fn measure_all(options: &Options) -> Result<ExitCode> {
     result
 }
 
-/// Cancels the benchmark on a signal, which stops its servers and removes their data. The exit code is then that of a shell.
+/// Cancels the benchmark on a signal, which stops its servers and removes their data.
+/// The exit code is then that of a shell.
 async fn until_signal(benchmark: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {
@@ -233,6 +235,7 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
     let time = Duration::from_secs_f64(options.seconds);
     let mut systems = options.systems.clone();
     systems.retain(|system| system.is_ours() || !options.alone);
+
     if wanted(Benchmark::Service) || wanted(Benchmark::Throughput) {
         throughput::print(&Plan {
             workers: options.workers.clone(),
@@ -259,6 +262,7 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
         )
         .await?;
     }
+
     if wanted(Benchmark::Leases) {
         leases::print().await?;
     }
@@ -268,6 +272,7 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
     if wanted(Benchmark::Pools) {
         pools::print().await?;
     }
+
     if wanted(Benchmark::Size) {
         scale::print(options.shards as usize).await?;
     }
@@ -279,6 +284,7 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
         let data = options.restart_data.as_deref();
         scale::restart::print(options.shards as usize, options.rounds, last_release, data).await?;
     }
+
     if wanted(Benchmark::Soak) {
         soak::run(&options.soak).await?;
     }

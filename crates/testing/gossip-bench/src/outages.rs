@@ -1,4 +1,5 @@
-//! The longest outage under each kind of fault. The fault never ends, and every node gets a new write at a fixed interval.
+//! The longest outage under each kind of fault.
+//! The fault never ends, and every node gets a new write at a fixed interval.
 
 use std::path::Path;
 use std::process::Command;
@@ -193,7 +194,8 @@ async fn write_large_until<S: Replicated>(name: &str, connection: &S::Connection
     }
 }
 
-/// Returns the writes in the order of their acknowledgements. A write never waits for an earlier one, so no client timeout is measured.
+/// Returns the writes in the order of their acknowledgements.
+/// A write never waits for an earlier one, so no client timeout is measured.
 async fn write_until<S: Replicated>(connections: &[S::Connection], end: Instant) -> Vec<Write> {
     let mut writes = JoinSet::new();
     let mut shards = 0..SHARDS;

@@ -1,5 +1,5 @@
-//! How fast a pool balances, and how many items it moves. The workers use `Client::work_pool`, each on its own connection to
-//! three real nodes. An item is owned while a worker's callback for it runs.
+//! How fast a pool balances, and how many items it moves. The workers use `Client::work_pool`,
+//! each on its own connection to three real nodes. An item is owned while a worker's callback for it runs.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

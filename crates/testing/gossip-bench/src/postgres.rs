@@ -58,6 +58,7 @@ impl Service for Postgres {
         if is_root {
             chown(folder.path(), Some(NOBODY), Some(NOBODY))?;
         }
+
         let program = |name: &str| {
             let mut command = Command::new(programs.join(name));
             command.current_dir(folder.path()).args(["-D", "data"]);
@@ -66,14 +67,17 @@ impl Service for Postgres {
             }
             command
         };
+
         let made = program("initdb").args(["--auth=trust", "--username=bench"]).output()?;
         ensure!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
+
         let endpoint = gossip_programs::free_address();
         let (host, port) = endpoint.split_once(':').context("the address has no port")?;
         let mut command = program("postgres");
         command.args(["-h", host, "-p", port, "-k", "", "-N", &(2 * workers + 10).to_string()]);
         let server = [Server::start(command, endpoint, &folder.path().join("log"))?];
         let service = Postgres { server, _folder: folder };
+
         let table = format!(
             "CREATE TABLE shards (id bigint PRIMARY KEY, fence bigint DEFAULT 0, deadline timestamptz, cursor text) \
              WITH (fillfactor = 10); INSERT INTO shards SELECT generate_series(0, {workers})"

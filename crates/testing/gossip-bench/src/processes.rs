@@ -99,7 +99,8 @@ impl Server {
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         let path = format!("/proc/{}/stat", self.child.id());
         let stat = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-        // The command's name is in parentheses and may contain spaces; utime and stime are the 12th and 13th field after it.
+        // The command's name is in parentheses and may contain spaces;
+        // utime and stime are the 12th and 13th field after it.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks =
             |n: usize| fields.get(n).and_then(|f| f.parse::<f64>().ok()).context("unknown format of /proc/PID/stat");

@@ -50,8 +50,8 @@ async fn start(title: &str) -> Result<(Gossip<false>, Client)> {
     Ok((service, client))
 }
 
-/// Waits up to a minute for an idle disk. A virtual machine's disk may stall while the host reclaims the previous cluster's
-/// memory.
+/// Waits up to a minute for an idle disk.
+/// A virtual machine's disk may stall while the host reclaims the previous cluster's memory.
 async fn wait_for_idle_disk() -> Result<()> {
     for _ in 0..12 {
         if slowest_sync(sleep(Duration::from_secs(5))).await?.1 < Duration::from_millis(10) {
@@ -171,6 +171,7 @@ async fn one_large_run(shards: usize) -> Result<()> {
     const RUN: &str = "large";
     /// How long to wait for nodes to free memory, which they do after they have responded.
     const CLEANUP_TIME: Duration = Duration::from_secs(3);
+
     let roots = shards.div_ceil(MAX_CHILDREN).min(MAX_ROOTS);
     let (service, client) = start(&format!("{} shards in one run, {WORKERS} workers", roots * MAX_CHILDREN)).await?;
     register(&client, 1, 1).await?;
@@ -178,6 +179,7 @@ async fn one_large_run(shards: usize) -> Result<()> {
     client
         .register_shards(client.op_id(), RUN, (0..roots).map(|number| shard(number, METADATA)).collect(), true)
         .await?;
+
     let split = async {
         for root in 0..roots {
             let grant = client.acquire(client.op_id(), RUN, &format!("s{root}"), "w", LEASE, Duration::ZERO).await?;
@@ -187,6 +189,7 @@ async fn one_large_run(shards: usize) -> Result<()> {
         Ok(())
     };
     phase(&service, "while splits create the shards", during(&client, 1, split)).await?;
+
     let list = async {
         for _ in 0..100 {
             client.list_shards(RUN, Some(ShardStatus::Parked), None, 100, Consistency::Linearizable).await?;
@@ -194,13 +197,16 @@ async fn one_large_run(shards: usize) -> Result<()> {
         Ok(())
     };
     phase(&service, "during 100 searches for parked shards", during(&client, 1, list)).await?;
+
     let backup = state_memory::back_up(&client, std::io::sink());
     phase(&service, "during a backup", during(&client, 1, backup)).await?;
+
     let cancel = async {
         client.cancel_run(client.op_id(), RUN, "").await?;
         rest(CLEANUP_TIME).await
     };
     phase(&service, "while the run is cancelled", during(&client, 1, cancel)).await?;
+
     let delete = async {
         client.delete_run(client.op_id(), RUN).await?;
         rest(CLEANUP_TIME).await

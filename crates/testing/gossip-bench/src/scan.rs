@@ -49,6 +49,7 @@ pub(crate) fn print(corpus: Option<&Path>, rules: Option<&Path>, options: &ScanO
     let program = program_under_test("gossip-scan")?;
     let ours = |arguments: &[&str]| Scanner::ours("gossip-scan", &program, arguments);
     let history = [ours(&["--history"]), Scanner::gitleaks("gitleaks", &["git"]), Scanner::kingfisher(&[])];
+
     for benchmark in &options.scans {
         let temporary = tempfile::tempdir()?;
         let folder = temporary.path();

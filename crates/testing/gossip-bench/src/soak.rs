@@ -1,7 +1,8 @@
 //! A soak test: steady churn on three nodes, which fails if a node's memory keeps growing.
 //!
-//! Runs are created, processed and deleted, so the live state stays the same size. Each run has a new tenant, new worker
-//! names and a new connection, which would expose any table that is keyed by them and never cleaned up.
+//! Runs are created, processed and deleted, so the live state stays the same size.
+//! Each run has a new tenant, new worker names and a new connection,
+//! which would expose any table that is keyed by them and never cleaned up.
 
 use std::time::{Duration, Instant};
 
@@ -19,8 +20,8 @@ use crate::statistics::median;
 const RUN: &str = "soak";
 const WORKERS: usize = 64;
 const SHARDS_PER_WORKER: usize = 2;
-/// The calls of [`process_run`]'s workers: for each shard a claim, the checkpoints, a renewal, a split and a completion, and
-/// then a claim and a completion for the shard that was split off.
+/// The calls of [`process_run`]'s workers: for each shard a claim, the checkpoints, a renewal,
+/// a split and a completion, and then a claim and a completion for the shard that was split off.
 const CALLS_PER_RUN: usize = WORKERS * SHARDS_PER_WORKER * (CHECKPOINTS as usize + 6);
 const SAMPLES: u32 = 240;
 /// The number of samples per table row.

@@ -1,4 +1,5 @@
-//! The lease cycle through the generated gRPC stubs, one request for each call, as a client in another language runs it.
+//! The lease cycle through the generated gRPC stubs, one request for each call,
+//! as a client in another language runs it.
 
 use anyhow::Result;
 use gossip_client::OpId;

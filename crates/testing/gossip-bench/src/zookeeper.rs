@@ -25,8 +25,8 @@ fn download(folder: &Path) -> Result<PathBuf> {
     Ok(folder.join("lib/*"))
 }
 
-/// Turns off Nagle's algorithm on this process's connections to `endpoint`, as ZooKeeper's own client does. This client has
-/// no option for it, and a shared connection would be unfairly slow.
+/// Turns off Nagle's algorithm on this process's connections to `endpoint`, as ZooKeeper's own client does.
+/// This client has no option for it, and a shared connection would be unfairly slow.
 fn set_nodelay(endpoint: &str) -> Result<()> {
     let process = pidfd_open(getpid(), PidfdFlags::empty())?;
     let mut is_found = false;

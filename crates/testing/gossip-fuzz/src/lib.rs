@@ -30,7 +30,8 @@ macro_rules! target {
 /// # Panics
 /// A seed is rejected, so the target would test little beyond its first check.
 pub fn start(run: fn(&[u8]) -> bool, seeds: fn() -> Vec<Vec<u8>>) {
-    // libfuzzer-sys aborts at every panic, but the scanner catches those of the PDF library. An uncaught one still aborts.
+    // libfuzzer-sys aborts at every panic, but the scanner catches those of the PDF library.
+    // An uncaught one still aborts.
     drop(std::panic::take_hook());
     let Some(folder) = std::env::var_os("FUZZ_SEEDS") else { return };
     let seeds = seeds();
@@ -65,8 +66,8 @@ pub fn join(parts: &[impl AsRef<[u8]>]) -> Vec<u8> {
     parts.iter().map(AsRef::as_ref).collect::<Vec<&[u8]>>().join(SEPARATOR)
 }
 
-/// Applies `mask` to the start of `bytes`. A checksum field that is zero in the input becomes valid this way, and any other
-/// stays invalid.
+/// Applies `mask` to the start of `bytes`. A checksum field that is zero in the input becomes valid this way,
+/// and any other stays invalid.
 pub fn xor(bytes: &mut [u8], mask: &[u8]) {
     bytes.iter_mut().zip(mask).for_each(|(byte, mask)| *byte ^= mask);
 }

@@ -81,6 +81,7 @@ pub fn main() -> ExitCode {
     let planted = options.mutant.unwrap_or_default();
     #[cfg(not(feature = "mutants"))]
     let planted = Planted::NONE;
+
     match options.command {
         Some(Command::Report {
             folder,

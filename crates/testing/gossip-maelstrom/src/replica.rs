@@ -284,6 +284,7 @@ impl<M: Service> Replica<M> {
                     Output::Fatal(line) => return self.fail(line),
                 }
             }
+
             match durable.take() {
                 Some(ticket) => self.group.handle(self.now, Input::Persisted(ticket)),
                 None => return,

@@ -18,8 +18,8 @@ use self::history::{History, Quantiles};
 use crate::gossip;
 use crate::launcher::option;
 
-/// How long the nodes get to reconnect after a partition ends. The sides may have declared each other dead, and must first
-/// contact each other and refute that.
+/// How long the nodes get to reconnect after a partition ends. The sides may have declared each other dead,
+/// and must first contact each other and refute that.
 const RECONNECT: Duration = Duration::from_secs(2);
 
 /// Limits that a run must stay within to pass, in addition to the bound on convergence.
@@ -129,12 +129,15 @@ impl Report {
         let results = results.parse::<Value>().map_err(|e| malformed(e.to_string()))?;
         let verdict = Validity::of_result(&results);
         let verdict = verdict.ok_or_else(|| malformed(":valid? is missing".into()))?;
+
         let path = folder.join("history.edn");
         let history = History::parse(&text(&path)?).map_err(|problem| ReportError::Malformed { path, problem })?;
+
         let title = settings.name.clone().or_else(|| workload(folder)).unwrap_or_default();
         let latency = latency(folder).or(settings.latency);
         let batch = batch(folder).or(settings.batch);
         let round = latency.zip(batch).map(|(latency, batch)| batch.max(gossip::defaults().sync_interval) + latency);
+
         let mut report = Report {
             title,
             nodes: nodes(folder),
@@ -153,6 +156,7 @@ impl Report {
             anomalies: anomalies(&results),
             settings,
         };
+
         report.check_bounds();
         report.check_coverage();
         Ok(report)
@@ -234,8 +238,8 @@ impl Report {
         (self.nodes.max(2) as f64).log2().ceil() as u64
     }
 
-    /// How many gossip rounds the slowest value took until every read returned it. Partitions, and the reconnection after
-    /// them, do not count.
+    /// How many gossip rounds the slowest value took until every read returned it.
+    /// Partitions, and the reconnection after them, do not count.
     fn rounds(&self) -> Option<u64> {
         let values = self.values.as_ref()?;
         let slowest = if self.partitioned {
@@ -300,6 +304,7 @@ impl fmt::Display for Report {
             "Nodes: {}   Duration: {:.0}s   Operations: {}   Nemesis: {nemesis}",
             self.nodes, self.seconds, self.operations
         )?;
+
         writeln!(f, "Result: {}", self.verdict.word())?;
         write!(f, "Consistency:   Valid: {}", self.valid.answer())?;
         if let Some(Values { attempted, lost, stable, .. }) = &self.values {
@@ -308,6 +313,7 @@ impl fmt::Display for Report {
         }
         let answered = 100.0 * self.answered as f64 / self.operations.max(1) as f64;
         writeln!(f, "   Answered: {answered:.1}%")?;
+
         let stable = self.values.as_ref().and_then(|v| v.latency);
         for (what, quantiles) in [("until stable", stable), ("of requests", self.requests)] {
             if let Some([p50, p95, p99, max]) = quantiles {
@@ -318,6 +324,7 @@ impl fmt::Display for Report {
             writeln!(f, "Messages:      per op: {messages:.2} (servers)")?;
         }
         self.write_convergence(f)?;
+
         let bounds = self.bounds();
         if !bounds.is_empty() {
             let line = |bound: &Bound| {
@@ -327,6 +334,7 @@ impl fmt::Display for Report {
             };
             writeln!(f, "Bounds:        {}", bounds.iter().map(line).collect::<Vec<_>>().join("   "))?;
         }
+
         if self.verdict != Validity::True {
             writeln!(f, "Anomalies found: {}", self.anomalies.join("; "))?;
             if let Some(command) = &self.settings.command {

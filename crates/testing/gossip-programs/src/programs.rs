@@ -45,8 +45,8 @@ pub fn command(name: &str) -> Command {
     isolated(path(name))
 }
 
-/// The same command, but with the default action for SIGHUP even if the tests run under `nohup`. Set its standard streams
-/// afterwards.
+/// The same command, but with the default action for SIGHUP even if the tests run under `nohup`.
+/// Set its standard streams afterwards.
 pub fn outside_nohup(command: Command) -> Command {
     if !gossip_common::signals::is_ignored(nix::libc::SIGHUP) {
         return command;

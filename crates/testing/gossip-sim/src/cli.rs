@@ -63,11 +63,14 @@ fn print_violation(plan: &Plan, violation: &Violation) {
 }
 
 fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<u8> {
+    // The file is created first, so that a wrong path fails before the run.
     let create = |path: &Path| fs::File::create(path).with_context(|| format!("cannot write {}", path.display()));
     let file = args.history.as_deref().map(create).transpose()?;
+
     let started = Instant::now();
     let outcome = run(plan);
     let elapsed = started.elapsed();
+
     stdout::text(&outcome.trace);
     let stats = outcome.stats;
     stdout::line(format_args!(
@@ -83,12 +86,14 @@ fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<u8> {
     ));
     let counts: Vec<String> = JUDGED.iter().zip(outcome.judged).map(|(id, count)| format!("{id} {count}")).collect();
     stdout::line(format_args!("state comparisons {}, history checks {}", stats.compared, counts.join("  ")));
+
     // The timing goes to stderr, so that stdout is deterministic.
     eprintln!(
         "{:.3} ms, {:.0} x real time",
         elapsed.as_secs_f64() * 1e3,
         stats.simulated as f64 / 1e9 / elapsed.as_secs_f64()
     );
+
     let code = verdict(plan, &outcome);
     let written = file.map(|file| gossip_check::history::write(file, &outcome.history)).transpose();
     keep_violation(code, written.map(drop).context("cannot write the history"))
@@ -201,6 +206,7 @@ fn sweep_machine(args: &MachineArgs) -> anyhow::Result<u8> {
     let seeds = if args.replay { Some(1) } else { args.seeds };
     let started = Instant::now();
     let mut report = machine::Report { trace: args.replay.then(String::new), ..machine::Report::default() };
+
     let mut done = 0;
     while seeds.map_or_else(|| started.elapsed().as_secs() < args.seconds, |seeds| done < seeds) {
         let seed = args.seed.wrapping_add(done);
@@ -220,12 +226,14 @@ fn sweep_machine(args: &MachineArgs) -> anyhow::Result<u8> {
         }
         done += 1;
     }
+
     eprintln!("{:.0} seeds/s", done as f64 / started.elapsed().as_secs_f64());
     let missing = report.missing();
     if !args.replay && !missing.is_empty() {
         stdout::line(format_args!("UNKNOWN these outcomes never occurred: {}", missing.join(", ")));
         return Ok(UNKNOWN);
     }
+
     let operations: u64 = report.outcomes.values().sum();
     stdout::line(format_args!("no violation in {done} seeds from {}, with {operations} operations", args.seed));
     Ok(0)

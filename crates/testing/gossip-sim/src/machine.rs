@@ -1,8 +1,9 @@
 //! Runs the state machine alone against the checker's model, without Raft, network or disks.
 //!
-//! `draw` makes commands from the current state, with values at and beside each limit. `history` adds retries, quotas and the
-//! passing of time. `pair` applies each command to the state machine and the model, and compares them. A few seeds run
-//! `capacity` instead of `history`.
+//! `draw` makes commands from the current state, with values at and beside each limit.
+//! `history` adds retries, quotas and the passing of time.
+//! `pair` applies each command to the state machine and the model, and compares them.
+//! A few seeds run `capacity` instead of `history`.
 
 mod capacity;
 mod details;
@@ -25,8 +26,8 @@ pub struct Plan {
     pub seed: u64,
     /// The least number of log entries.
     pub operations: u64,
-    /// Compares the whole state after each entry, as one seed in 32 does anyway. The other seeds compare each response, and the
-    /// whole state after a restore and at the end. The commands are the same either way.
+    /// Compares the whole state after each entry, as one seed in 32 does anyway. The other seeds compare
+    /// each response, and the whole state after a restore and at the end. The commands are the same either way.
     pub is_thorough: bool,
     /// The planted bug, if any.
     pub planted: Planted,

@@ -109,7 +109,8 @@ impl Event {
     }
 }
 
-/// The error reasons that a sweep must reach. A reason added to the error table is included unless [`NOT_SIMULATED`] lists it.
+/// The error reasons that a sweep must reach.
+/// A reason added to the error table is included unless [`NOT_SIMULATED`] lists it.
 static REASONS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let table = gossip_proto::errors::REASONS.iter().map(|reason| reason.name);
     table.filter(|name| !NOT_SIMULATED.contains(name)).chain(CLIENT_REASONS).collect()

@@ -1,4 +1,5 @@
-//! Random numbers. Each consumer has its own SplitMix64 stream, so that its use of random values does not affect the others.
+//! Random numbers. Each consumer has its own SplitMix64 stream,
+//! so that its use of random values does not affect the others.
 
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};

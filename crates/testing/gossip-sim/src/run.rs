@@ -150,6 +150,7 @@ impl fmt::Display for Plan {
         if self.liveness {
             f.write_str(" --liveness")?;
         }
+
         let Cut { kinds, faults, steps, workers, operations } = &self.cut;
         if kinds.iter().next().is_some() {
             let names: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
@@ -169,6 +170,7 @@ impl fmt::Display for Plan {
             let steps: Vec<String> = operations.iter().map(|(worker, step)| format!("{worker}.{step}")).collect();
             write!(f, " --omit-operations {}", steps.join(","))?;
         }
+
         if self.blind {
             f.write_str(" --blind")?;
         }

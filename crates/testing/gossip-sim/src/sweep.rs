@@ -76,7 +76,8 @@ pub struct Requirements {
     pub judged: bool,
 }
 
-/// The verdict for all fault levels, with messages. A fault that occurs at a fault level that excludes it is always a violation.
+/// The verdict for all fault levels, with messages.
+/// A fault that occurs at a fault level that excludes it is always a violation.
 pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Validity, Vec<String>) {
     let mut verdict = Validity::True;
     let mut messages = Vec::new();
@@ -85,9 +86,11 @@ pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Validity
             verdict = verdict.max(found);
             messages.push(format!("level {}: {text}{}", level.level, names.join(", ")));
         };
+
         if level.failed > 0 {
             report(Validity::False, "seeds failed", &[]);
         }
+
         let unexpected = level.coverage.foreign(level.level);
         if !unexpected.is_empty() {
             report(Validity::False, "faults occurred that this level excludes: ", &unexpected);
@@ -96,6 +99,7 @@ pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Validity
         if !missing.is_empty() && requirements.coverage {
             report(Validity::False, "never reached: ", &missing);
         }
+
         let unjudged = level.unjudged();
         if !unjudged.is_empty() && requirements.judged {
             report(Validity::Unknown, "UNKNOWN, the history checker never checked ", &unjudged);
@@ -134,6 +138,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         judged: [0; JUDGED.len()],
         longest: [(0, first); BOUNDS.len()],
     };
+
     let more = |seeds| match limit {
         Limit::Seeds(count) => seeds < count,
         Limit::Time(time) => started.elapsed() < time,
@@ -141,6 +146,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
     while more(result.seeds) {
         let plan = plan(first.wrapping_add(result.seeds));
         let outcome = run(&plan);
+
         result.seeds += 1;
         result.coverage.add(&outcome.reach);
         result.simulated += Duration::from_nanos(outcome.stats.simulated);
@@ -153,6 +159,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         for (longest, delay) in result.longest.iter_mut().zip(outcome.stats.longest) {
             *longest = (delay, plan.seed).max(*longest);
         }
+
         if let Some(why) = outcome.undecided
             && result.unknown.len() < MAX_KEPT
         {
@@ -165,6 +172,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
             }
         }
     }
+
     result.elapsed = started.elapsed();
     result
 }
@@ -189,6 +197,7 @@ pub fn table(results: &[LevelResult]) -> String {
         .first()
         .map(|first| first.coverage.lines().map(|(kind, name, _)| (kind, name)).collect())
         .unwrap_or_default();
+
     for (of, name) in names {
         if kind != Some(of) {
             kind = Some(of);
@@ -208,6 +217,7 @@ pub fn table(results: &[LevelResult]) -> String {
         }
         text.push('\n');
     }
+
     write_header(&mut text, "history checks", results);
     for (index, id) in JUDGED.into_iter().enumerate() {
         let _ = write!(text, "{id:<26}");
@@ -216,6 +226,7 @@ pub fn table(results: &[LevelResult]) -> String {
         });
         text.push('\n');
     }
+
     write_header(&mut text, "longest delay (ms)", results);
     for (index, (name, rule, bound)) in BOUNDS.into_iter().enumerate() {
         let _ = write!(text, "{:<26}", format!("{} {name}, of {}", rule.name(), bound / MILLI));

@@ -205,6 +205,7 @@ impl World {
     pub fn new(config: WorldConfig) -> Self {
         let WorldConfig { options, schedule, skipped, planted, readable, blind } = config;
         let ledger = Rc::new(RefCell::new(Ledger::new(ALLOWED, blind)));
+
         let mut machines: Vec<Machine> =
             (0..options.nodes).map(|place| Machine::new(&options, place, planted)).collect();
         let member = |m: &Machine| Member { id: m.id, name: m.name.clone(), address: address(&m.name), voter: true };
@@ -213,11 +214,13 @@ impl World {
         for machine in &mut machines {
             machine.disk.format(&record);
         }
+
         let mut reach = RunCoverage::default();
         let workers: Vec<Worker> = (0..=options.workers).map(|place| Worker::new(&options, place)).collect();
         let of_nodes = machines.iter().map(|machine| rate_fault(machine.clock.rate(), Fault::NodeRate));
         let of_workers = workers.iter().map(|worker| rate_fault(worker.clock.rate(), Fault::WorkerRate));
         of_nodes.chain(of_workers).flatten().for_each(|fault| reach.fault(fault));
+
         let calm_at = schedule.iter().map(|planned| planned.at + planned.lasts).max().unwrap_or(0);
         World {
             net: Net::new(&options),
@@ -273,6 +276,7 @@ impl World {
     pub fn run(&mut self) -> Option<Violation> {
         let mut rng = Rng::stream(self.options.seed, Subject::Operator);
         self.record_clocks();
+
         for place in 0..self.machines.len() {
             self.queue.after(rng.within(0, 5 * MILLI), Event::Start { place });
         }
@@ -282,10 +286,12 @@ impl World {
         for (number, planned) in self.schedule.iter().enumerate() {
             self.queue.at(planned.at, Event::FaultStart(number));
         }
+
         self.plan_upgrade();
         self.plan_liveness();
         let mut rng = Rng::stream(self.options.seed, Subject::Backup);
         self.queue.at(rng.within(0, self.options.fault_phase), Event::Backup { place: rng.index(self.options.nodes) });
+
         while self.violation.is_none() && !self.done {
             match self.queue.step() {
                 Some(event) => {
@@ -293,11 +299,13 @@ impl World {
                     self.check_availability();
                     self.watch_phase();
                 }
-                // A disk that fills up while its node is down stays full. Once all nodes are down, no event ends the fault phase.
+                // A disk that fills up while its node is down stays full.
+                // Once all nodes are down, no event ends the fault phase.
                 None if self.finish.is_none() && !self.options.liveness => self.heal(),
                 None => self.fail_empty_queue(),
             }
         }
+
         self.mark_log();
         self.violation.take()
     }

@@ -65,6 +65,7 @@ impl Details {
         let groups = self.causes.groups();
         let usage = self.timeline.usage.as_ref();
         let duration = self.timeline.duration(!running.is_empty());
+
         let mut parts = Vec::new();
         if let Some(((usage, started), duration)) = usage.zip(self.timeline.started()).zip(duration) {
             parts.push(format!(
@@ -81,6 +82,7 @@ impl Details {
         if !groups.is_empty() {
             parts.push(format!("\n{}", cause_table(&groups)));
         }
+
         let json = json!({
             "command": usage.map(|usage| &usage.command), "started_ms": usage.map(|usage| usage.started_ms),
             "label_note": usage.and_then(|usage| usage.note.as_ref()),

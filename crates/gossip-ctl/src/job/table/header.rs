@@ -8,8 +8,8 @@ const MISSING: [&str; 8] = ["", "-", "n/a", "na", "nan", "null", "none", "inf"];
 /// More rows of one value than this look like a list.
 const MAX_TITLES: usize = 3;
 
-/// Returns the index of the header. Fails unless the rows above it are clearly titles or comments, and the rows below it
-/// are clearly data.
+/// Returns the index of the header. Fails unless the rows above it are clearly titles or comments,
+/// and the rows below it are clearly data.
 pub(super) fn find(rows: &[Row]) -> Result<usize, String> {
     let data = || rows.iter().filter(|row| !row.cell(0).starts_with('#'));
     let has_columns = data().any(|row| row.filled().count() > 1);

@@ -55,8 +55,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Removes the spaces around quoted cells, and finds wrong quotes. The `csv` crate accepts those, and would join the
-    /// following rows into one cell.
+    /// Removes the spaces around quoted cells, and finds wrong quotes. The `csv` crate accepts those,
+    /// and would join the following rows into one cell.
     pub(super) fn new(input: &[u8], separator: u8, quoting: Quoting, first_line: u64) -> Source {
         let mut source = Source {
             text: Vec::with_capacity(input.len()),
@@ -68,9 +68,11 @@ impl Source {
             stray_quote: None,
             open_quote: None,
         };
+
         let is_end = |byte: &u8| [separator, b'\r', b'\n'].contains(byte);
         let spaces = |at: usize| input[at..].iter().take_while(|byte| **byte == b' ' && !is_end(byte)).count();
         let line = |at: usize| first_line + line_breaks(&input[..at]);
+
         let mut at = 0;
         while at < input.len() {
             // Concatenated files may each start with a byte order mark.
@@ -91,6 +93,7 @@ impl Source {
                     source.stray_quote = Some(line(start));
                 }
             }
+
             let end = input[at..].iter().position(is_end).map_or(input.len(), |length| at + length + 1);
             source.text.extend(&input[at..end]);
             at = end;

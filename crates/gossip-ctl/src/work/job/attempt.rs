@@ -105,6 +105,7 @@ impl BatchRun<'_, '_> {
         if let Some(failure) = history.failure.as_ref().filter(|_| was_deferred_here && tries >= cx.tries) {
             return Ok(BatchResult::Failed(position, failure.clone()));
         }
+
         let mut started_at_failure = None;
         loop {
             tries += 1;
@@ -116,6 +117,7 @@ impl BatchRun<'_, '_> {
                 }
                 Attempt::Failed(cause, stderr) => self.failure(&item, tries, cause, stderr),
             };
+
             let started = *started_at_failure.get_or_insert(cx.health.started());
             let has_evidence = match &history.failure {
                 _ if was_deferred_here || cx.health.has_success_after(started) => true,
@@ -125,6 +127,7 @@ impl BatchRun<'_, '_> {
                 Some(_) => cx.health.successes() > 0,
                 None => false,
             };
+
             if has_evidence && tries >= cx.tries {
                 return Ok(BatchResult::Failed(position, failure));
             }
@@ -158,6 +161,7 @@ impl BatchRun<'_, '_> {
         if !self.wait_for_rate_limit(part).await? {
             return Ok(Attempt::Interrupted);
         }
+
         let shared = if self.is_exclusive { None } else { Some(cx.running.read().await) };
         if self.lease.checkpoint_due(part).is_some_and(|due| due <= Instant::now()) {
             self.lease.save_running(part).await?;
@@ -165,10 +169,12 @@ impl BatchRun<'_, '_> {
         if cx.worker.shutdown.is_stopping() || self.lease.guard.check().is_err() {
             return Ok(Attempt::Interrupted);
         }
+
         let task = match self.task(part) {
             Ok(task) => task,
             Err(message) => return Ok(Attempt::Failed(Cause::NotStarted(message), Vec::new())),
         };
+
         let command = cx.health.record_start();
         let items = self.items;
         let name = || items.name(part);
@@ -177,6 +183,7 @@ impl BatchRun<'_, '_> {
         drop(shared);
         let Finished { status, stdout, mut stderr } =
             finished.map_err(|error| Abort::Fatal(supervisor::failed(error)))?;
+
         let is_final =
             |cause: &Cause| cx.worker.args.no_retry.iter().any(|code| *cause == Cause::ExitCode((*code).into()));
         let attempt = match status {
@@ -192,6 +199,7 @@ impl BatchRun<'_, '_> {
                 return Err(Abort::Fatal(Failure::Usage(message)));
             }
         };
+
         let has_succeeded = matches!(attempt, Attempt::Succeeded);
         let origin = Origin { items: part.clone(), fence: self.lease.fence };
         if let Err(error) = cx.output.write(stdout, stderr, has_succeeded.then_some(origin)).await {

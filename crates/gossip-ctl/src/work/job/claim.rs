@@ -33,8 +33,8 @@ pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Opti
     Ok(guard)
 }
 
-/// Acquires a free shard that starts at a random item. Bad items are often adjacent, so a failure elsewhere in the list is
-/// better evidence of a broken machine.
+/// Acquires a free shard that starts at a random item. Bad items are often adjacent,
+/// so a failure elsewhere in the list is better evidence of a broken machine.
 async fn probe(cx: &Context<'_>) -> Option<LeaseGuard> {
     let (free, _) = active_shards(cx).await?;
     let untried = free.iter().filter_map(|free| {

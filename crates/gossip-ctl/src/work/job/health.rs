@@ -4,8 +4,9 @@
 //! first failed has succeeded. Commands that were already running prove nothing, because the machine may have broken
 //! since.
 //!
-//! Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it. Too many
-//! deferred items in a row stop this worker. If no other worker is active to retry the item, it is parked.
+//! Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it.
+//! Too many deferred items in a row stop this worker.
+//! If no other worker is active to retry the item, it is parked.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -118,7 +119,8 @@ impl Health {
     }
 }
 
-/// Whether a failure matches the one that parked the item. Digits are ignored, because messages contain times and process ids.
+/// Whether a failure matches the one that parked the item.
+/// Digits are ignored, because messages contain times and process ids.
 pub(super) fn is_same_failure(earlier: &ItemFailure, now: &ItemFailure) -> bool {
     let message =
         |failure: &ItemFailure| failure.stderr.last().map(|line| line.replace(|c: char| c.is_ascii_digit(), ""));

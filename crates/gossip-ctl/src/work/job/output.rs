@@ -1,5 +1,5 @@
-//! Writes the commands' output to this process's streams or to the result file. A command's output is written in one piece,
-//! or with `--live` in whole lines, so that parallel commands do not interleave.
+//! Writes the commands' output to this process's streams or to the result file. A command's output
+//! is written in one piece, or with `--live` in whole lines, so that parallel commands do not interleave.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal};
@@ -121,7 +121,8 @@ impl Output {
             file: kind.is_file().then(|| stdout.try_clone()).transpose()?,
             has_written: AtomicBool::new(false),
             has_sync_failed: Mutex::new(false),
-            // A persistent command's result comes with its answer. What it prints belongs to no item, so it is not held.
+            // A persistent command's result comes with its answer.
+            // What it prints belongs to no item, so it is not held.
             is_stdout_live: args.live && !args.persistent,
             is_stderr_live: args.live || args.persistent,
             // The reader of a pipe may write to the terminal too.
@@ -140,8 +141,8 @@ impl Output {
         self.0.results.as_ref()
     }
 
-    /// Writes what a command has printed, unless it was live. `success` is `None` for a failed command. Its stdout goes to
-    /// stderr, so that stdout has only complete results.
+    /// Writes what a command has printed, unless it was live. `success` is `None` for a failed command.
+    /// Its stdout goes to stderr, so that stdout has only complete results.
     pub(super) async fn write(&self, stdout: Captured, stderr: Captured, success: Option<Origin>) -> io::Result<()> {
         if stdout.length() == 0 && stderr.length() == 0 && self.0.results.is_none() {
             return Ok(());

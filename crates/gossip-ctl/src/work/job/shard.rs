@@ -114,8 +114,8 @@ async fn offer_time(cx: &Context<'_>, guard: &LeaseGuard, history: &ShardState) 
         .iter()
         .find(|failed| failed.process == cx.process && !cx.health.has_success_after(failed.started))?;
     if cx.health.offer_left(shard).is_zero() {
-        // A worker that is between two shards holds no lease, but it has just completed a shard. Leases are read first, so that
-        // a completion between the two reads is not missed.
+        // A worker that is between two shards holds no lease, but it has just completed a shard.
+        // Leases are read first, so that a completion between the two reads is not missed.
         let has_peer = claim::has_untried_peer(cx, history).await;
         let done_shards = claim::done_shards(cx).await;
         if has_peer || cx.health.has_progress_during_offer(shard, done_shards) {
@@ -174,14 +174,17 @@ async fn defer(
         successes: cx.health.successes(),
         started: cx.health.started(),
     });
+
     // At a full quota, the items after this one are deferred with it.
     lease.split_after(&(position..position + 1)).await?;
     lease.save(position, &state).await?;
+
     let done_shards = claim::done_shards(cx).await;
     cx.health.record_deferral(&lease.guard.lease().shard, done_shards);
     if !cx.health.is_failing(cx.worker.args.max_failures) {
         return Ok(Next::Claim);
     }
+
     lease.retry_failed().await?;
     Err(Abort::Fatal(Failure::WorkerFailing(format!(
         "{} failed in a row, so this worker stops and releases them to other workers. Last failure: {last_failure}\n\

@@ -57,8 +57,8 @@ async fn run_commands(mut monitor: Monitor, policy: Policy) -> io::Result<()> {
     Ok(())
 }
 
-/// Passes requests and answers on, and returns the last event. A deadline applies only while a request is unanswered, so an
-/// idle command needs no lease.
+/// Passes requests and answers on, and returns the last event.
+/// A deadline applies only while a request is unanswered, so an idle command needs no lease.
 async fn run_persistent(
     monitor: &mut Monitor,
     policy: Policy,
@@ -66,7 +66,9 @@ async fn run_persistent(
     three: OwnedFd,
 ) -> io::Result<Option<Event>> {
     let Some(Request::Start(invocation)) = monitor.requests.next().await else { return Ok(None) };
+
     let mut answers = BufReader::new(pipe::Receiver::from_owned_fd(answers.into())?);
+    // This process keeps the read end, to see whether a command that exited has read its last request.
     let (unread, stdin) = io::pipe()?;
     let mut stdin = pipe::Sender::from_owned_fd(stdin.into())?;
     let mut tree = match spawn(&invocation, policy, unread.try_clone()?.into()) {
@@ -74,6 +76,7 @@ async fn run_persistent(
         Err(error) => return Ok(Some(not_started(&invocation, &error))),
     };
     drop(three);
+
     let mut has_answered = false;
     let deadline = loop {
         let (line, deadline) = match monitor.requests.next().await {
@@ -93,6 +96,7 @@ async fn run_persistent(
         }
         has_answered = true;
     };
+
     drop(stdin);
     Ok(monitor.watch(&mut tree, deadline).await.map(|exit| Event::Ended { exit, last_line: None }))
 }

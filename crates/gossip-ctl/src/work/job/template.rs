@@ -133,6 +133,7 @@ impl Template {
         let text = |value: &Value, position| read(position, value.column.as_deref()).map(|text| value.part.of(text));
         let first = read(positions.start, None)?;
         let end = (!self.kind.is_list()).then(|| read(positions.end, None)).transpose()?;
+
         let mut command = Vec::new();
         for (index, word) in self.words.iter().enumerate() {
             if let [Token::Value(value)] = &word[..] {
@@ -141,6 +142,7 @@ impl Template {
                 }
                 continue;
             }
+
             let mut bytes = Vec::new();
             let mut contexts = (1..).zip(self.contexts.iter().copied());
             for token in word {
@@ -169,6 +171,7 @@ impl Template {
             }
             command.push(OsString::from_vec(bytes));
         }
+
         variables.push(("GOSSIP_ITEM".into(), (self.batch == 1 && self.kind != Kind::Uuids).then(|| first.clone())));
         variables.push(("GOSSIP_FROM".into(), end.is_some().then_some(first)));
         variables.push(("GOSSIP_TO".into(), end));

@@ -32,6 +32,7 @@ pub(super) async fn run(
     let (mut supervisor, is_in_our_group) = supervisor::start(client, args, guard.fence()).map_err(failed)?;
     let invocation = Invocation { command: args.command.clone(), variables: Vec::new() };
     supervisor.requests.send(&Request::Run(invocation, deadlines.current())).await;
+
     let mut ticks = interval(CHECK_INTERVAL);
     let mut last_signal = None;
     let event = loop {
@@ -57,12 +58,14 @@ pub(super) async fn run(
         }
     };
     supervisor.finish().await.map_err(failed)?;
+
     let Some(Event::Ended { exit, .. }) = event else {
         return Err(failed(io::Error::other("its supervisor has died")));
     };
     if exit.expired {
         return Err(lost(args, &guard.check().err().unwrap_or(Lost::Unconfirmed)));
     }
+
     let last_signal = signals.pending().map(|received| (received, Instant::now())).or(last_signal);
     match exit_code(&exit.cause)? {
         code if last_signal.is_some_and(|(received, at)| was_interrupted(code, received, at)) => {

@@ -30,8 +30,9 @@ struct Settings {
     group: i32,
 }
 
-/// Also returns whether the command is in the process group of `gossipctl`. At a terminal it is, because the shell gives the
-/// terminal to that group. Elsewhere it has its own, so that a signal to `gossipctl`'s group does not reach it twice.
+/// Also returns whether the command is in the process group of `gossipctl`.
+/// At a terminal it is, because the shell gives the terminal to that group.
+/// Elsewhere it has its own, so that a signal to `gossipctl`'s group does not reach it twice.
 pub(super) fn start(client: &Client, args: &Lock, fence: u64) -> io::Result<(Supervisor, bool)> {
     // Unlike `try_clone`, `dup` leaves the copy open across `exec`.
     let stdin = dup(io::stdin())?;

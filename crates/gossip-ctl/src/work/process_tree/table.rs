@@ -79,8 +79,8 @@ impl Process {
         self.is_alive() && kill(self.pid, None) == Err(Errno::EPERM)
     }
 
-    /// Whether it has detached on purpose: it has left our session, and cannot add to the command's output. A zombie does not
-    /// count, because it may have a child that has not been seen yet.
+    /// Whether it has detached on purpose: it has left our session, and cannot add to the command's output.
+    /// A zombie does not count, because it may have a child that has not been seen yet.
     pub(super) fn is_daemon(&self) -> bool {
         let stdout = |pid: Pid| std::fs::read_link(format!("/proc/{pid}/fd/1")).ok();
         let shares_stdout =

@@ -74,6 +74,7 @@ fn a_refused_reset_changes_nothing() {
 async fn an_interrupted_reset_is_finished_by_repeating_it() {
     let (fixture, lines) = job();
     let client = Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap();
+
     let mut job: Value =
         serde_json::from_slice(&client.get_run("r", Default::default()).await.unwrap().value.metadata).unwrap();
     let shards = client.list_shards("r", None, None, 100, Default::default()).await.unwrap().value.items;
@@ -83,6 +84,7 @@ async fn an_interrupted_reset_is_finished_by_repeating_it() {
         metadata: shard.metadata,
     };
     let roots: Vec<_> = shards.into_iter().map(spec).collect();
+
     let original: gossip_common::job::Job = serde_json::from_value(job.clone()).unwrap();
     job["metadata"] = json!({ "reset_of": "r", "metadata": "mine", "limit": 2 }).to_string().into();
     let copy: gossip_common::job::Job = serde_json::from_value(job).unwrap();
@@ -90,6 +92,7 @@ async fn an_interrupted_reset_is_finished_by_repeating_it() {
         client.create_run(client.op_id(), run, job.encode()).await.unwrap();
         client.register_shards(client.op_id(), run, roots[..count].to_vec(), count == roots.len()).await.unwrap();
     };
+
     for state in ["partly copied", "cancelled", "deleted", "partly created", "copy cancelled"] {
         store("r.reset", &copy, if state == "partly copied" { 1 } else { roots.len() }).await;
         if ["cancelled", "deleted", "partly created"].contains(&state) {

@@ -139,6 +139,7 @@ fn an_ambiguous_or_damaged_file_is_refused_with_its_cause() {
         ("--jsonl", b"[{\"a\":1},{\"a\":2}]\n", "one JSON array"),
         ("--jsonl", b"{\"a\":1,\"a\":2}\n", "\"a\" twice"),
     ];
+
     for (flags, content, cause) in cases {
         fixture.write("input", content);
         let (_, err) = expect_exit(254, fixture.command(&format!("run create r {flags} input")).output());

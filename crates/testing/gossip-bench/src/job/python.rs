@@ -1,7 +1,7 @@
 //! The Python package, compared with `multiprocessing.Pool.imap`.
 //!
-//! Both programs get the same list, batch size and number of processes, and must return every result in order. Ours also
-//! creates the job and stores the results on disk.
+//! Both programs get the same list, batch size and number of processes, and must return every result in order.
+//! Ours also creates the job and stores the results on disk.
 
 use std::path::Path;
 use std::process::Command;
@@ -27,6 +27,7 @@ pub(super) fn print(endpoints: &str, folder: &Path) -> Result<()> {
         return Ok(());
     };
     let python = String::from_utf8(found.stdout)?;
+
     let programs = program_under_test("gossipctl")?.with_file_name("");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&path)))?;
@@ -38,6 +39,7 @@ pub(super) fn print(endpoints: &str, folder: &Path) -> Result<()> {
         command
     };
     let run = |batch: usize, job: &[&str]| time(program(PROGRAM).arg(batch.to_string()).args(job));
+
     println!("{ITEMS} trivial Python items in four processes: seconds, median of {ROUNDS}");
     println!("  {:>5}  {:20} {:>9} {:>9} {:>12}", "batch", "timed", "gossip_rs", "Pool.imap", "ours / imap");
     for batch in BATCHES {
@@ -52,6 +54,7 @@ pub(super) fn print(endpoints: &str, folder: &Path) -> Result<()> {
         }
     }
     println!();
+
     if !program("import cloudpickle, numpy").output()?.status.success() {
         println!("Python vectors: skipped (python3 lacks cloudpickle or numpy)\n");
         return Ok(());

@@ -24,18 +24,22 @@ pub(crate) async fn print(shards: usize, rounds: u64, last_release: Option<&Path
     let this_build = program_under_test("gossip-worker")?;
     let builds = last_release.map(|program| ("the last release", program)).into_iter();
     let builds: Vec<_> = builds.chain([("this build", this_build.as_path())]).collect();
+
     let is_filled = data.is_some_and(|data| data.join("n1").exists());
-    // The older build writes the folder, and the cluster level is pinned so that the older build can still open it afterwards.
+    // The older build writes the folder, and the cluster level is pinned
+    // so that the older build can still open it afterwards.
     let setup =
         Setup { program: Some(builds[0].1.into()), nodes: 1, folder: data.map(Path::to_path_buf), ..Setup::default() };
     let mut service = Gossip::<false>::launch(&setup).await?;
     let client = service.client(vec![service.leader().await?])?;
+
     if !is_filled {
         register(&client, runs, runs).await?;
         cycles(&client, runs, runs * MAX_ROOTS).await?;
     }
     let stored = client.list_runs(None, 1_000, Consistency::Linearizable).await?.value.items.len();
     ensure!(stored == runs, "--restart-data holds {stored} runs, but --shards needs {runs}: use an empty folder");
+
     let status = client.status().await?;
     println!(
         "Restart after kill -9: one node, {} shards after one cycle each, {} log entries after the snapshot.",
@@ -43,6 +47,7 @@ pub(crate) async fn print(shards: usize, rounds: u64, last_release: Option<&Path
         status.last_index - status.snapshot_index
     );
     println!("  {:18} first status, s   serves, s   CPU s   peak MiB", "");
+
     let hold_level = status.level.to_string();
     for _ in 0..rounds {
         for (name, program) in &builds {

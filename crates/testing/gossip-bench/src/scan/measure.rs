@@ -114,10 +114,12 @@ impl Scanner {
             .env_remove("GITLEAKS_CONFIG")
             .env_remove("GITLEAKS_CONFIG_TOML");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr.try_clone()?);
+
         let cpu_before = cpu_seconds_of_children()?;
         let started = Instant::now();
         let mut child =
             command.spawn().with_context(|| format!("cannot run {} in {}", program.display(), folder.display()))?;
+
         let pid = child.id();
         let (running, exited) = channel::<()>();
         let memory = std::thread::spawn(move || {
@@ -127,9 +129,11 @@ impl Scanner {
             }
             peak
         });
+
         let status = child.wait()?;
         let seconds = started.elapsed().as_secs_f64();
         drop(running);
+
         stderr.rewind()?;
         let log = io::read_to_string(stderr).unwrap_or_default();
         let last_line = log.lines().next_back().unwrap_or_default();
@@ -140,6 +144,7 @@ impl Scanner {
             folder.display(),
             log.trim_end()
         );
+
         let megabytes = memory.join().ok().context("cannot measure the memory")?;
         Ok(Usage { seconds, cpu_seconds: cpu_seconds_of_children()? - cpu_before, megabytes })
     }

@@ -1,7 +1,7 @@
 //! A git pack and its index, with deltas, and the trees in it.
 //!
-//! The first two parts damage the index and the pack: each is an offset and a mask. Every other part is an entry: its type,
-//! the number of its base, and its content before compression.
+//! The first two parts damage the index and the pack: each is an offset and a mask.
+//! Every other part is an entry: its type, the number of its base, and its content before compression.
 
 #![no_main]
 

@@ -1,4 +1,5 @@
-//! The frames of a peer connection, from their protobuf encoding to the Raft group of node 1. An empty part fires its timer.
+//! The frames of a peer connection, from their protobuf encoding to the Raft group of node 1.
+//! An empty part fires its timer.
 
 #![no_main]
 

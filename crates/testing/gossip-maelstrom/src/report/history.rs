@@ -28,12 +28,14 @@ impl History {
         let mut history = History::default();
         let mut open = BTreeMap::new();
         let mut delays = Vec::new();
+
         for (line, op) in text.lines().enumerate().filter(|(_, op)| !op.trim().is_empty()) {
             let malformed = |problem: String| format!("line {}: {problem}", line + 1);
             let op = op.parse::<Value>().map_err(|e| malformed(e.to_string()))?;
             let field = |name| get(&op, &[name]).ok_or_else(|| malformed(format!(":{name} is missing")));
             let &Value::Int(time) = field("time")? else { return Err(malformed(":time is not an integer".into())) };
             let kind = field("type")?;
+
             history.nanos = history.nanos.max(time);
             match field("process")? {
                 Value::Int(process) if is_key(kind, "invoke") => {
@@ -53,6 +55,7 @@ impl History {
                 _ => history.add_nemesis(&op, time),
             }
         }
+
         history.quantiles = quantiles(delays);
         Ok(history)
     }

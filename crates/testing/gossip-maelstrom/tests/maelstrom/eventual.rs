@@ -10,8 +10,8 @@ use crate::net::Net;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs Maelstrom's workload, half broadcasts and half reads on random nodes, followed by ten idle seconds and a read on
-/// each node.
+/// Runs Maelstrom's workload, half broadcasts and half reads on random nodes,
+/// followed by ten idle seconds and a read on each node.
 fn broadcasts(net: &mut Net, rate: u64, seconds: u64) -> Figures {
     broadcasts_under(net, rate, seconds, |_, _| {})
 }
@@ -100,7 +100,8 @@ fn broadcast_meets_the_bounds_of_3e() {
     assert_eq!(check_bounds(Net::new(25, 2, 1300, 100), 20.0, 1000, 2000), Ok(()));
 }
 
-/// Isolates `side` for 20 s, so that the sides declare each other dead. Returns the longest stable latency after the heal.
+/// Isolates `side` for 20 s, so that the sides declare each other dead.
+/// Returns the longest stable latency after the heal.
 fn slowest_after_a_partition(mut net: Net, side: &[usize]) -> u64 {
     let mut healed = Time::ZERO;
     let figures = broadcasts_under(&mut net, 20, 30, |net, op| match op {

@@ -98,11 +98,13 @@ pub(crate) fn run(
     let mut changes = net.now;
     let mut done = Vec::new();
     let mut all: Vec<Client> = (0..clients).map(|_| Client { waits: None, last: None, at: net.now }).collect();
+
     while net.now < end {
         if matches!(network, Network::Faulty) && changes <= net.now {
             change(net);
             changes = net.now + Duration::from_millis(100 + net.draw(1500));
         }
+
         for (number, client) in all.iter_mut().enumerate() {
             if let Some(call) = answered(net, client) {
                 done.push(call.clone());
@@ -118,6 +120,7 @@ pub(crate) fn run(
         }
         net.run(Duration::from_millis(1));
     }
+
     net.cut.clear();
     net.loss = 0;
     net.run(Duration::from_secs(6));

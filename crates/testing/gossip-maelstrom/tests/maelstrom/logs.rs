@@ -242,8 +242,10 @@ fn checker_detects_log_anomalies() {
     let refused = |at, message: u64| {
         call(at, json!({ "type": "send", "key": "a", "msg": message }), json!({ "type": "error", "code": 11 }))
     };
+
     let good = [send(0, 7, 0), send(2, 8, 1), poll(4, 0, &[(0, 7), (1, 8)]), commit(6, 1), list(8, json!({ "a": 1 }))];
     assert_eq!(check(&good, &last(&[7, 8])), Ok(()));
+
     let bad = [
         (vec![send(0, 7, 0)], last(&[8]), "a lost message"),
         (vec![send(0, 7, 0), send(2, 8, 0)], last(&[7]), "a duplicate offset"),

@@ -197,6 +197,7 @@ fn checker_detects_serializability_violations() {
     let writes = [txn(0, 1, &[a(0, 1), a(1, 3)]), txn(4, 5, &[a(0, 2)])];
     let with = |more: &[Txn]| strictly_serializable(&[&writes[..], more].concat(), &last);
     assert_eq!(with(&[txn(2, 3, &[b(0, &[1]), b(1, &[3])]), txn(6, 7, &[b(0, &[1, 2])])]), Ok(()));
+
     let bad: [&[Txn]; 6] = [
         // A stale read, a read of a future write, a fractured read, a wrong order, a list with a gap.
         &[txn(6, 7, &[b(0, &[1])])],
@@ -210,6 +211,7 @@ fn checker_detects_serializability_violations() {
     for more in bad {
         assert!(with(more).is_err(), "{more:?}");
     }
+
     let call = |answer: Value| Call {
         request: json!({ "type": "txn", "txn": [["append", 0, 1], ["append", 0, 9]] }),
         invoked: 0,

@@ -206,9 +206,11 @@ impl Options {
     /// Derives the settings from `seed` and `level`. `nodes` overrides the number of nodes.
     pub fn draw(seed: u64, level: Level, length: Length, nodes: Option<usize>) -> Self {
         let mut rng = Rng::stream(seed, Subject::Options);
+        // Drawn even if `nodes` overrides it, so that the later draws stay the same.
         let drawn = if rng.chance_ppm(400_000) { 5 } else { 3 };
         let faults = draw_faults(&mut rng, seed, level);
         let intensity = if level == Level::AllFaults { 4 } else { 1 };
+
         let (workers, steps, fault_phase) = match length {
             Length::Short => (8, 12, SECOND),
             Length::Normal => (rng.within(4, 12) as usize, rng.within(15, 40) as u32, rng.within(5, 15) * SECOND),
@@ -219,6 +221,7 @@ impl Options {
             Length::Normal => (0, 2 * fault_phase / u64::from(steps) / 3),
             Length::Long(_) => (0, 600 * MILLI),
         };
+
         Options {
             seed,
             nodes: nodes.unwrap_or(if length == Length::Short { 3 } else { drawn }),
@@ -278,7 +281,8 @@ pub fn sane_rate(rng: &mut Rng) -> u64 {
     rng.within(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
 }
 
-/// A rate beyond the drift margin. History checkers see this rate, and then allow two workers to rely on the same lease at once.
+/// A rate beyond the drift margin.
+/// History checkers see this rate, and then allow two workers to rely on the same lease at once.
 pub fn wild_rate(rng: &mut Rng) -> u64 {
     const BEYOND: u64 = DRIFT_MARGIN + 1;
     if rng.chance_ppm(500_000) {

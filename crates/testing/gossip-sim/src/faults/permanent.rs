@@ -1,4 +1,5 @@
-//! The faults of the liveness phase. They affect only a minority of the nodes, and last until the majority has finished the work.
+//! The faults of the liveness phase. They affect only a minority of the nodes,
+//! and last until the majority has finished the work.
 
 use super::Fault;
 use super::options::Options;
@@ -62,8 +63,8 @@ impl Failure {
     }
 }
 
-/// Generates up to two faults for each node of a minority. They start with the liveness phase, at a later time, or in the middle
-/// of an exchange.
+/// Generates up to two faults for each node of a minority.
+/// They start with the liveness phase, at a later time, or in the middle of an exchange.
 pub(super) fn draw(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::Permanent);
     let begin = options.fault_phase + 1;

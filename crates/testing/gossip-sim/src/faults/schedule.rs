@@ -144,8 +144,8 @@ pub fn draw(options: &Options) -> Vec<Planned> {
     schedule
 }
 
-/// Uses a separate RNG stream. With five nodes, the isolated node must then catch up across a membership change. With three, the
-/// leader must reject the removal until the partition ends.
+/// Uses a separate RNG stream. With five nodes, the isolated node must then catch up across a membership change.
+/// With three, the leader must reject the removal until the partition ends.
 fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     let fault = Fault::MissedMembership;
     let mut rng = Rng::stream(options.seed, Subject::MissedMembership);
@@ -226,6 +226,7 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
     let node = rng.index(n);
     let worker = rng.index(options.workers);
     let target = if rng.chance_ppm(400_000) { Target::Leader } else { Target::Node(node) };
+
     match fault {
         Fault::PartitionHalves => Action::Cut(both_ways(&draw_sides(rng, n, n / 2))),
         Fault::PartitionNode => Action::Cut(both_ways(&draw_sides(rng, n, 1))),

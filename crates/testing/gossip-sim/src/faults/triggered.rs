@@ -1,6 +1,7 @@
 //! Faults that start when a certain kind of message is delivered, and affect its sender and receiver.
 //!
-//! Many protocol bugs need several faults within one round trip between two nodes. Faults at random times almost never line up like that.
+//! Many protocol bugs need several faults within one round trip between two nodes.
+//! Faults at random times almost never line up like that.
 
 use gossip_core::consensus::raises_level;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -46,7 +47,8 @@ pub enum Trigger {
 }
 
 impl Trigger {
-    /// The triggers of every mode, and their weights. Reads have the highest weights, because they do not go through the Raft log.
+    /// The triggers of every mode, and their weights.
+    /// Reads have the highest weights, because they do not go through the Raft log.
     const WEIGHTS: [(Trigger, u32); 9] = [
         (Trigger::ReadRequest, 35),
         (Trigger::ReadResponse, 5),
@@ -201,8 +203,8 @@ fn draw_group(rng: &mut Rng, options: &Options, trigger: Trigger, at: Nanos) -> 
     let mut schedule = Vec::new();
     for end in [End::Sender, End::Receiver] {
         for (effect, fault, ppm) in EFFECTS {
-            // A held link should delay the response to the trigger. A process should also have time to handle the trigger
-            // first.
+            // A held link should delay the response to the trigger.
+            // A process should also have time to handle the trigger first.
             let at_once = if fault == Fault::HoldLink { 800_000 } else { 250_000 };
             let delay = if rng.chance_ppm(at_once) { 0 } else { rng.duration(MILLI, 8) };
             // Most pauses should last longer than an election and a client's timeout.

@@ -1,5 +1,5 @@
-//! Checks that all nodes apply the same entries. The first node to apply an index records it in the ledger. Every other node must
-//! apply the same command with the same timestamp and get the same result, even after restarts.
+//! Checks that all nodes apply the same entries. The first node to apply an index records it in the ledger.
+//! Every other node must apply the same command with the same timestamp and get the same result, even after restarts.
 //!
 //! [`CheckedStateMachine`] wraps the real state machine, and reports each node's entries to the ledger.
 
@@ -60,7 +60,8 @@ pub struct Ledger {
     applies: u64,
     /// How often a restored or final state was compared.
     compared: u64,
-    /// Fingerprints of whole states, by their applied index and the cluster level (format version) at which they were written.
+    /// Fingerprints of whole states, by their applied index and the cluster level (format version)
+    /// at which they were written.
     digests: BTreeMap<(u64, Known), u64>,
     /// Whether the ledger's checks are disabled, to test the history checker alone.
     blind: bool,
@@ -144,7 +145,8 @@ impl Ledger {
         }
     }
 
-    /// Compares the whole state at this index, as its snapshot encodes it, with every other node's state at the same index.
+    /// Compares the whole state at this index, as its snapshot encodes it,
+    /// with every other node's state at the same index.
     fn check_digest(&mut self, index: u64, state: &State) {
         if self.blind {
             return;

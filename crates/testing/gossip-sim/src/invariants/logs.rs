@@ -1,5 +1,5 @@
-//! Log matching: an entry is identified by its index and term. Two entries with the same index and term have the same content,
-//! and follow entries of the same term; by induction the logs before them are equal.
+//! Log matching: an entry is identified by its index and term. Two entries with the same index and term
+//! have the same content, and follow entries of the same term; by induction the logs before them are equal.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;

@@ -1,5 +1,5 @@
-//! Runs each log entry through the history checker's model, and compares the core's response and records with the model's. For a
-//! rejection, only the reason is compared.
+//! Runs each log entry through the history checker's model, and compares the core's response and records
+//! with the model's. For a rejection, only the reason is compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 

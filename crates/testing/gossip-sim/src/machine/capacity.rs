@@ -22,8 +22,8 @@ const WORKING_TENANTS: [&str; 3] = ["a", "b", "c"];
 /// The part of the cluster's quota that the working tenants' quotas leave to one more tenant.
 const BYSTANDER_BYTES: u64 = 32 << 10;
 const TENANT_BYTES: u64 = 48 << 10;
-/// How far the state may exceed the cluster's ceiling, for each run and for each shard: their allowances, the grant that
-/// exhausts them, and the responses and small cursors that are never refused.
+/// How far the state may exceed the cluster's ceiling, for each run and for each shard: their allowances,
+/// the grant that exhausts them, and the responses and small cursors that are never refused.
 const OVERSHOOT_PER_RUN: u64 = 100 << 10;
 const OVERSHOOT_PER_SHARD: u64 = 3 << 10;
 

@@ -1,7 +1,8 @@
 //! Checks the fields that histories do not record, and that the checker's model therefore does not predict: the details
 //! of a rejection, a run's summary, and a shard's parent, reason and `moved`.
 //!
-//! Nothing here decides whether a command succeeds. Each expectation follows from records that the model has already confirmed.
+//! Nothing here decides whether a command succeeds.
+//! Each expectation follows from records that the model has already confirmed.
 
 use std::fmt::Debug;
 
@@ -117,6 +118,7 @@ impl Change<'_> {
         let roots = self.after.shards.iter().filter(|shard| shard.parent.is_none()).count() as u64;
         let mut expected =
             RunSummary { changed_at: index, counts: self.after.counts(), roots, ..self.before.summary.clone() };
+
         match (self.op, answer) {
             (Op::CreateRun { metadata }, _) => {
                 expected.metadata = metadata.clone();
@@ -136,10 +138,12 @@ impl Change<'_> {
             (Op::Park { .. }, _) => equal(WHAT, answer, &Answer::Parked)?,
             _ => {}
         }
+
         if let Answer::Run(summary) = answer {
             expected.status = summary.status;
             equal(WHAT, summary, &RunSummary { leased: None, bytes: None, ..expected.clone() })?;
         }
+
         // The model checks these.
         (expected.leased, expected.bytes) = (self.after.summary.leased, self.after.summary.bytes);
         equal("the run", &self.after.summary, &expected)

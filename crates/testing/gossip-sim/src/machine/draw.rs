@@ -1,5 +1,5 @@
-//! Draws operations. Most can succeed. Values are often at, just below or just above a documented limit, or a value of the
-//! current state.
+//! Draws operations. Most can succeed. Values are often at, just below or just above a documented limit,
+//! or a value of the current state.
 
 use gossip_core::coordination::limits::{
     MAX_CHILDREN, MAX_CURSOR_TOKEN, MAX_KEY, MAX_LEASE_MS, MAX_METADATA, MAX_REASON, MAX_ROOTS, MIN_LEASE_MS,

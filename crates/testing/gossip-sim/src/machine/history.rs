@@ -36,6 +36,7 @@ pub(super) fn play(plan: &Plan, report: &mut Report) -> Checked {
     let (has_only_plain_runs, has_large_values) = (percent(&mut rng, 50), percent(&mut rng, 5));
     let lowest = if has_only_plain_runs { Level(0) } else { Level::QUOTAS_AND_POOLS };
     let level = Level(rng.within(lowest.0.into(), Level::NEWEST.0.into()) as u32);
+
     let runs = [
         ("job", Kind::Plain),
         ("other", Kind::Plain),
@@ -54,6 +55,7 @@ pub(super) fn play(plan: &Plan, report: &mut Report) -> Checked {
         deadlines: BTreeSet::new(),
         sent: Vec::new(),
     };
+
     for (level, until) in [(level, plan.operations / 2), (Level::NEWEST, plan.operations)] {
         history.pair.set_level(level);
         while history.pair.index < until {

@@ -118,6 +118,7 @@ impl<'a> Pair<'a> {
         if !self.has_details {
             return Ok(());
         }
+
         let (Command { tenant, run, op, .. }, index) = (command, self.index);
         let after = Records::read(&self.state, tenant, run)?;
         let effect = self.state.effect(index);
@@ -127,6 +128,7 @@ impl<'a> Pair<'a> {
             before.iter_mut().for_each(|run| run.summary.leased = leased);
             equal("the run after a rejection or a retry", &after, &before)?;
         }
+
         match outcome {
             Err(_) if command.check().is_err() => Ok(()),
             Err(refusal @ Rejection::LimitExceeded { .. }) => {

@@ -1,6 +1,7 @@
 //! Checks the guarantees A1, A2 and A4, and holds the bounds of A1 to A4.
 //!
-//! The checks only observe, so they do not change what a seed does. Time counts only while a majority is healthy and connected.
+//! The checks only observe, so they do not change what a seed does.
+//! Time counts only while a majority is healthy and connected.
 
 use gossip_core::consensus::{Role, Status};
 
@@ -143,8 +144,8 @@ impl World {
         (round_trips + election) * capacity.longest_round_trip(since, now) + capacity.busy_time(since, now)
     }
 
-    /// A1, for a write that joins the leader's log as soon as there is a leader. The workers cannot measure that, because they
-    /// pause and give up.
+    /// A1, for a write that joins the leader's log as soon as there is a leader.
+    /// The workers cannot measure that, because they pause and give up.
     fn check_commits(&mut self, running: &[Option<Status>]) {
         self.measure(Delay::Commit, self.availability.committed_at, || "no leader has applied its log".to_owned());
         let leaders = running.iter().flatten().filter(|status| status.role == Role::Leader && status.ready);
@@ -170,8 +171,8 @@ impl World {
         }
     }
 
-    /// A4. The bound is the sum of two timeouts of 1.5 s: a follower may lose contact just before its leader reports that it is
-    /// behind.
+    /// A4. The bound is the sum of two timeouts of 1.5 s: a follower may lose contact
+    /// just before its leader reports that it is behind.
     fn check_readiness(&mut self, place: usize, ready: Option<&Status>) {
         let now = self.queue.now();
         let Some(status) = ready else {

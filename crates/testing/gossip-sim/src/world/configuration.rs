@@ -9,7 +9,8 @@ use super::World;
 use crate::invariants::{Checked, Rule, Violation, ensure};
 
 impl World {
-    /// A leader may only remove a voter if a majority of the other voters has sent it a message within two election timeouts.
+    /// A leader may only remove a voter if a majority of the other voters has sent it a message
+    /// within two election timeouts.
     /// Otherwise the removal could leave a cluster that cannot commit anything.
     pub(super) fn check_removals(&self, place: usize, entries: &[Entry]) -> Checked {
         let machine = &self.machines[place];
@@ -33,8 +34,8 @@ impl World {
         Ok(())
     }
 
-    /// The configuration must match the replicated member list. Both come from a snapshot, but by separate paths, so this runs
-    /// once the node has applied a snapshot that it received.
+    /// The configuration must match the replicated member list. Both come from a snapshot, but by separate paths,
+    /// so this runs once the node has applied a snapshot that it received.
     pub(super) fn check_configuration(&mut self, place: usize) {
         let Some(process) = &mut self.machines[place].process else { return };
         if process.installing.take_if(|index| process.group.status().applied >= *index).is_none() {

@@ -1,4 +1,5 @@
-//! Faults that delay messages without losing them: held links, and the backlog of a paused process. Also starts triggered faults.
+//! Faults that delay messages without losing them: held links, and the backlog of a paused process.
+//! Also starts triggered faults.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -129,8 +130,8 @@ impl World {
         self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
     }
 
-    /// Delivers a burst of the messages that fault `number` holds back. Returns whether the fault has ended; otherwise another
-    /// burst follows.
+    /// Delivers a burst of the messages that fault `number` holds back.
+    /// Returns whether the fault has ended; otherwise another burst follows.
     pub(super) fn release_burst(&mut self, number: usize, links: &[Link]) -> bool {
         let last = self.delays.rng.chance_ppm(500_000);
         for &(from, to) in links {
@@ -171,7 +172,8 @@ impl World {
         }
     }
 
-    /// Splits the backlog of a paused process into the batches in which it is handled. A real process reads its connections in any order.
+    /// Splits the backlog of a paused process into the batches in which it is handled.
+    /// A real process reads its connections in any order.
     /// One more batch may hold late duplicates of the messages from before the pause.
     pub(super) fn backlog_batches(
         &mut self,

@@ -213,10 +213,12 @@ impl World {
             }
             return self.queue.after(POLL_INTERVAL, Event::Finish);
         };
+
         let Some(finish) = &mut self.finish else { return };
         let Some(run) = finish.open.front().cloned() else { return self.next_run() };
         let unfinished = shards.iter().find(|shard| !shard.status.is_terminal());
         let worker = self.workers[self.options.workers].name.clone();
+
         match unfinished {
             Some(shard) if shard.status == ShardStatus::Parked => {
                 self.order(Op::Unpark { shard: shard.shard.clone() }, 0);

@@ -1,7 +1,7 @@
 //! Runs the gossip protocol in each process, over the same simulated network as consensus.
 //!
-//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own metadata. The
-//! incarnation number is the wall-clock time at process start, and that clock may have jumped.
+//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own metadata.
+//! The incarnation number is the wall-clock time at process start, and that clock may have jumped.
 
 use std::time::Duration;
 
@@ -69,11 +69,13 @@ impl World {
         if !self.options.gossip {
             return;
         }
+
         let now = self.queue.now();
         let machine = &mut self.machines[place];
         if machine.clock.wall_offset() != 0 {
             self.reach.fault(Fault::WallJump);
         }
+
         let incarnation = machine.clock.wall(now) / MILLI;
         let time = machine.clock.read(now);
         let seed = machine.seed ^ u64::from(machine.generation).rotate_left(32);
@@ -84,6 +86,7 @@ impl World {
             config.push_up_to = 0;
         }
         let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");
+
         let talk = GossipNode {
             node,
             next_publish: time,
@@ -95,6 +98,7 @@ impl World {
         if let Some(process) = &mut machine.process {
             process.talk = Some(talk);
         }
+
         self.publish(place);
         self.increment_counter(place);
     }
@@ -247,7 +251,8 @@ impl World {
         self.gossip(place, Input::Tick);
     }
 
-    /// At the end, cuts gossip between two nodes and lets every node publish. The other nodes must relay their metadata.
+    /// At the end, cuts gossip between two nodes and lets every node publish.
+    /// The other nodes must relay their metadata.
     pub(super) fn mute(&mut self) {
         let mut rng = Rng::stream(self.options.seed, Subject::Mute);
         let n = self.machines.len();
@@ -279,8 +284,8 @@ impl World {
         }
     }
 
-    /// This node's view of each current member: its status and its metadata. Removed nodes are omitted, because nodes that
-    /// join later never learn of them (see `gossip_core::gossip::membership`).
+    /// This node's view of each current member: its status and its metadata. Removed nodes are omitted,
+    /// because nodes that join later never learn of them (see `gossip_core::gossip::membership`).
     fn view(&self, place: usize) -> Option<Value> {
         let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;
         let mut seen = Map::new();

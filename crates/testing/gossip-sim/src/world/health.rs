@@ -1,6 +1,7 @@
 //! Tracks since when a majority of the nodes has been healthy and connected, which is the condition of A1 to A4.
 //!
-//! This depends only on the injected faults, never on what a node reports. A link that loses single messages counts as connected.
+//! This depends only on the injected faults, never on what a node reports.
+//! A link that loses single messages counts as connected.
 
 use super::World;
 use super::queue::Nanos;

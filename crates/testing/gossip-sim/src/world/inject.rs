@@ -92,8 +92,8 @@ impl World {
         self.queue.after(planned.lasts, Event::FaultEnd(number));
     }
 
-    /// Coverage counts only faults that had an effect. Most faults are therefore counted later, when a message is dropped or a
-    /// sync is delayed. This counts those that take effect immediately.
+    /// Coverage counts only faults that had an effect. Most faults are therefore counted later,
+    /// when a message is dropped or a sync is delayed. This counts those that take effect immediately.
     fn mark_fault(&mut self, fault: Fault) {
         let is_immediate =
             matches!(fault, Fault::Crash | Fault::KillAll | Fault::NodeRate | Fault::WorkerRate | Fault::WildRate);
@@ -124,6 +124,7 @@ impl World {
     pub(super) fn start_machine_fault(&mut self, place: usize, action: &Action) -> bool {
         let now = self.queue.now();
         let is_running = self.machines[place].process.is_some();
+
         match action {
             Action::SlowSync(_, slowness) => self.machines[place].disk.set_slowness(*slowness),
             Action::HangDisk(_) => self.machines[place].disk.hang(),
@@ -156,8 +157,8 @@ impl World {
     /// Whether a majority keeps its data if this node loses its data.
     pub(super) fn may_lose(&self, place: usize) -> bool {
         let any_damaged = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
-        // A node may not have applied the entry that adds the newest voter yet, or may lose it in a crash. In that node's view,
-        // the damaged node may hold half of all votes.
+        // A node may not have applied the entry that adds the newest voter yet, or may lose it in a crash.
+        // In that node's view, the damaged node may hold half of all votes.
         let up_to_date = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let up_to_date = up_to_date.filter(|process| process.group.status().applied >= self.settled_at).count();
         !any_damaged
@@ -184,6 +185,7 @@ impl World {
         if self.finish.is_some() || self.liveness.is_active() {
             return;
         }
+
         let place = self.fault_targets[number];
         match (&planned.action, place) {
             (Action::Cut(links), _) => self.net.cut(links, planned.fault, false),
@@ -212,6 +214,7 @@ impl World {
             (Action::Pause(_), Some(place)) => self.resume(place),
             _ => return,
         }
+
         self.trace.line(now, || format!("END   #{number} {}{}", planned.fault.name(), describe_target(place)));
         self.record_fault_end(&planned);
     }

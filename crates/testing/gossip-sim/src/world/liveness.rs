@@ -1,7 +1,8 @@
 //! The liveness phase: the faults of the fault phase end, and a minority of the nodes gets permanent ones.
 //!
-//! Healing everything would hide a stall that only the return of a node resolves. Here the majority must serve the workers and
-//! finish every run without that help. The idea comes from the liveness mode of TigerBeetle's simulator.
+//! Healing everything would hide a stall that only the return of a node resolves.
+//! Here the majority must serve the workers and finish every run without that help.
+//! The idea comes from the liveness mode of TigerBeetle's simulator.
 
 use std::collections::BTreeSet;
 

@@ -92,6 +92,7 @@ impl Net {
     ) -> Delivery {
         let options = self.options;
         let link = &mut self.links[from * self.nodes + to];
+
         if !link.cuts.is_empty() {
             link.cuts.iter().for_each(|&fault| reach.fault(fault));
             return LOST;
@@ -104,6 +105,7 @@ impl Net {
             reach.fault(Fault::LostEntries);
             return LOST;
         }
+
         let connection = &mut link.connections[lane as usize];
         let Some(mut delay) = self.capacity.transmit(&mut connection.free_at, bytes, now, reach) else { return LOST };
         delay += link.rng.within(options.delay.0, options.delay.1) * link.slowness;
@@ -114,9 +116,11 @@ impl Net {
             reach.fault(Fault::Reorder);
             delay += link.rng.within(1, 30) * options.delay.1;
         } else {
+            // The message must not overtake an earlier one on its connection.
             connection.latest = connection.latest.max(now + delay);
             delay = connection.latest - now;
         }
+
         let copy = link.rng.chance_ppm(options.duplicate).then(|| delay + link.rng.within(0, 20 * options.delay.1));
         if copy.is_some() {
             reach.fault(Fault::Duplicate);
@@ -124,8 +128,8 @@ impl Net {
         Delivery { first: Some(delay), copy }
     }
 
-    /// The latency of a client's request or of its response, or `None` if it is lost. These messages are never duplicated,
-    /// because they are sent over connections.
+    /// The latency of a client's request or of its response, or `None` if it is lost.
+    /// These messages are never duplicated, because they are sent over connections.
     pub fn call(&mut self, client: usize, reach: &mut RunCoverage) -> Option<Nanos> {
         let options = self.options;
         if self.worker_cuts[client] > 0 {

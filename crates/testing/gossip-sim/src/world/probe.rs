@@ -1,7 +1,8 @@
 //! Checks guarantee A1 with real writes, in liveness mode.
 //!
-//! One write at a time goes to every node, again and again with the same op id, until one node acknowledges it. Its delay
-//! therefore does not depend on how a client finds the leader. A rejection that went through the log counts as acknowledged.
+//! One write at a time goes to every node, again and again with the same op id, until one node acknowledges it.
+//! Its delay therefore does not depend on how a client finds the leader.
+//! A rejection that went through the log counts as acknowledged.
 
 use gossip_core::coordination::Command;
 

@@ -25,6 +25,7 @@ impl World {
         if machine.process.is_some() || machine.retired || machine.disk.is_full() || self.liveness.has_crashed(place) {
             return;
         }
+
         let (recovered, checked) = match machine.disk.recover() {
             Ok(recovered) => recovered,
             Err(why) if !machine.disk.is_damaged() => {
@@ -37,9 +38,11 @@ impl World {
                 return self.replace(place);
             }
         };
+
         let damaged = machine.disk.is_damaged();
         machine.generation += 1;
         self.note_start(place);
+
         let machine = &mut self.machines[place];
         let id = machine.id;
         let config = machine.config();
@@ -49,6 +52,7 @@ impl World {
             Ok(group) => group,
             Err(problem) => return self.fail(Violation::new(Rule::Stopped, format!("n{}: {problem}", place + 1))),
         };
+
         let generation = machine.generation;
         machine.process = Some(Process {
             group,
@@ -64,16 +68,19 @@ impl World {
             talk: None,
             peer_builds: Default::default(),
         });
+
         self.trace.mark(now, 0x100 | place as u64);
         self.trace.line(now, || format!("n{} starts, generation {generation}, raft id {id}", place + 1));
         if generation > 1 {
             self.met(Rare::Restart);
             self.nemesis("start", place);
         }
+
         if damaged && !self.blind {
             let what = format!("n{} started normally although its disk is corrupt", place + 1);
             return self.fail(Violation::new(Rule::Disk, what));
         }
+
         self.check_node(place, checked);
         self.drain(place);
         self.start_gossip(place);

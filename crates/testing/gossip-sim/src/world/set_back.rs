@@ -1,6 +1,6 @@
-//! Rolls a disk back to an older copy, as restoring a virtual machine snapshot would. The node loses the entries that it has
-//! acknowledged since. Its peers have seen a later process start of that node, so they reject its messages: see
-//! [`gossip_core::starts`].
+//! Rolls a disk back to an older copy, as restoring a virtual machine snapshot would.
+//! The node loses the entries that it has acknowledged since.
+//! Its peers have seen a later process start of that node, so they reject its messages: see [`gossip_core::starts`].
 
 use gossip_core::consensus::NodeId;
 use gossip_core::starts::Starts;

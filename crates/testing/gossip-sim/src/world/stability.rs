@@ -1,5 +1,5 @@
-//! Checks guarantee A5: while no node is worse than another, the leader keeps leading. Load and a uniformly slow network
-//! are no reason for an election.
+//! Checks guarantee A5: while no node is worse than another, the leader keeps leading.
+//! Load and a uniformly slow network are no reason for an election.
 
 use gossip_core::consensus::{Role, Status};
 

@@ -38,6 +38,7 @@ impl World {
         let Some(backup) = self.backup.take() else { return Ok(()) };
         let restore_failed =
             |problem: String| Violation::new(Rule::Stopped, format!("a backup cannot be restored: {problem}"));
+
         let scratch_ledger = Rc::new(RefCell::new(Ledger::new(ALLOWED, true)));
         let founder = Member { id: 1, name: "n1".into(), address: address("n1"), voter: true };
         let members = Members { nodes: vec![founder], next_id: 2 };
@@ -48,6 +49,7 @@ impl World {
         let group: Group<CheckedStateMachine> =
             Group::read_through(disk, empty()).map_err(|e| restore_failed(e.to_string()))?;
         let mut successor = Successor { state: group.machine().state().clone(), index: group.status().applied };
+
         let running = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let last_index = running.map(|process| process.group.status().last_index).max().unwrap_or(0);
         ensure(successor.index > last_index, Rule::AppliedPrefix, || {
@@ -56,12 +58,14 @@ impl World {
                 successor.index
             )
         })?;
+
         if self.planted == Planted::NONE {
             successor.state.check_invariants().map_err(|e| restore_failed(e.to_string()))?;
         }
         for (tenant, run, lease) in self.ledger.borrow().highest_grants() {
             successor.check_supersedes(&tenant, &run, &lease)?;
         }
+
         self.met(Rare::Restored);
         Ok(())
     }

@@ -80,7 +80,8 @@ impl World {
         (0..self.machines.len()).for_each(|place| self.change_build(place, last));
     }
 
-    /// On a new connection, the sender first announces its build. A paused process receives the announcement when it resumes.
+    /// On a new connection, the sender first announces its build.
+    /// A paused process receives the announcement when it resumes.
     pub(super) fn introduce(&mut self, from: usize, to: usize) {
         let node = self.machines[from].id;
         let build = self.machines[from].build;

@@ -49,7 +49,8 @@ impl Waits {
 }
 
 impl World {
-    /// Records a request's arrival. A paused node starts the wait at an unknown later time, so its requests are skipped.
+    /// Records a request's arrival.
+    /// A paused node starts the wait at an unknown later time, so its requests are skipped.
     pub(super) fn begin_wait(&mut self, place: usize, token: Token, command: &Command, wait: Nanos) {
         let (now, machine) = (self.queue.now(), &self.machines[place]);
         let may_queue = matches!(command.op, Op::Acquire { .. } | Op::Claim { .. } | Op::Lock { .. });
@@ -81,11 +82,13 @@ impl World {
         open.retain(|token, wait| {
             self.machines[wait.place].process.as_ref().is_some_and(|process| process.calls.contains_key(token))
         });
+
         for wait in open.values_mut() {
             let Some(status) = &running[wait.place] else {
                 (wait.blocked_at, wait.early_at) = (now, now);
                 continue;
             };
+
             let (node, request) = (wait.place + 1, &wait.request);
             if !status.clock.is_some_and(|clock| self.ledger.borrow().model().would_grant(request, clock)) {
                 wait.blocked_at = now;
@@ -93,6 +96,7 @@ impl World {
             self.measure(Delay::Grant, wait.blocked_at, || {
                 format!("n{node} has not granted a free shard to {request:?}")
             });
+
             let overdue = self.machines[wait.place].clock.read(now) - wait.until;
             if overdue < Duration::from_nanos(MILLI) {
                 wait.early_at = now;

@@ -1,7 +1,8 @@
 //! The workers: clients that acquire leases, do work while holding them, and misbehave in every way that a client may.
 //!
-//! A worker has one operation in progress at a time. It sends the operation to the presumed leader, follows redirects, and
-//! retries with the same op id after a lost response. An operation is indefinite if any of its attempts was.
+//! A worker has one operation in progress at a time. It sends the operation to the presumed leader,
+//! follows redirects, and retries with the same op id after a lost response.
+//! An operation is indefinite if any of its attempts was.
 
 mod choice;
 mod contention;
@@ -166,9 +167,11 @@ impl Worker {
         let rate = options.draw_rate(&mut rng, Fault::WorkerRate);
         let reading = rng.below(1 << 42);
         let name = format!("w{place}");
+
         // Only the last worker causes evictions, so reducing the number of workers removes that behavior.
         let eviction = options.eviction.filter(|_| place + 1 == options.workers).map(Eviction::new);
         let extra = if eviction.is_some() { eviction::STEPS } else { 0 };
+
         let mut worker = Worker {
             place,
             name: WorkerId::parse("worker", &name).expect("a valid name"),
@@ -193,6 +196,7 @@ impl Worker {
             stopped_at: Time::ZERO,
             rng,
         };
+
         if place < scanners(options) {
             worker.scans();
         }
@@ -401,6 +405,7 @@ impl World {
         let worker = &mut self.workers[place];
         let Some(call) = worker.call.take() else { return };
         let definite = !call.indefinite;
+
         self.trace.line(now, || {
             let word = if definite { "fail" } else { "info" };
             format!("{} {word} {} {}", worker.name, call.f, failure.reason)
@@ -409,13 +414,16 @@ impl World {
             self.history.failed(now, worker.process, call.f, value.clone(), failure.reason, definite);
             self.history.at(failure.place.map(history::log));
         }
+
         if !definite {
+            // The operation may still take effect, so the history continues under a new process number.
             worker.process += parties;
             self.reach.event(Rare::Indefinite);
         }
         if failure == Failure::DEADLINE {
             self.reach.reason(failure.reason);
         }
+
         let worker = &mut self.workers[place];
         if let Request::Submit { command, .. } = &call.ask {
             if failure.reason == "RUN_NOT_ENDED" && call.value.is_some() {
@@ -432,6 +440,7 @@ impl World {
                 worker.remember(command, call.first, self.operations, false);
             }
         }
+
         self.heard(place, Err(failure));
         self.schedule_next(place);
     }
@@ -440,12 +449,14 @@ impl World {
         let now = self.queue.now();
         let Some(call) = self.workers[place].call.take() else { return };
         let Call { f, first, asked, tries, indefinite, .. } = call;
+
         if let (Request::Submit { wait: 1.., .. }, Reply::Applied(Ok(Answer::Granted(_)), _), 1) =
             (&call.ask, &reply, tries)
             && self.workers[place].clock.read(now) - first > QUEUED_AFTER
         {
             self.reach.event(Rare::WaitGranted);
         }
+
         self.heard(place, Ok(&reply));
         let name = &self.workers[place].name;
         match (&call.ask, reply) {
@@ -465,6 +476,7 @@ impl World {
             }
             _ => {}
         }
+
         self.schedule_next(place);
     }
 

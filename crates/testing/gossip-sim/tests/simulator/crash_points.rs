@@ -41,7 +41,8 @@ fn compact(index: u64, term: u64) -> Step {
     Step::Write(Box::new(Persist { snapshot, keeps_log: true, compact_to: Some(index), ..Persist::default() }))
 }
 
-/// Appends, truncations and snapshots before and after the migration to the journal, including segment creation and removal.
+/// Appends, truncations and snapshots before and after the migration to the journal,
+/// including segment creation and removal.
 fn scenario() -> Vec<Step> {
     let install = Persist { snapshot: Some(snapshot(30, 4)), ..Persist::default() };
     let mut steps = vec![Step::Found, append(2..=4, 1), append(4..=5, 2), compact(3, 1), Step::RaiseLevel];
@@ -111,8 +112,8 @@ fn recovered(fs: &SimFs, context: &str) -> Recovered {
     without_covered_entries(open(fs).unwrap_or_else(|error| panic!("{context}: {error}")).recovered)
 }
 
-/// After `done` steps were acknowledged, the store contains those, and all or nothing of the next step. Opening the store makes
-/// that state durable, and the remaining steps can follow.
+/// After `done` steps were acknowledged, the store contains those, and all or nothing of the next step.
+/// Opening the store makes that state durable, and the remaining steps can follow.
 fn check_recovery(fs: &SimFs, steps: &[Step], done: usize, seed: u64, context: &str) {
     let found = recovered(fs, context);
     let next = (done + 1).min(steps.len());
@@ -230,6 +231,7 @@ fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_report
     run(&intact, &steps);
     // Opening the store truncates the zeros after the last frame.
     open(&intact).unwrap();
+
     let mut complete = 0;
     let mut incomplete = 0;
     for name in intact.list(JOURNAL.as_ref()).unwrap() {
@@ -238,12 +240,14 @@ fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_report
             let context = format!("byte {at} of {path:?}");
             let fs = intact.copy();
             fs.open(&path, OpenMode::Existing).unwrap().write_at(&[byte ^ 1 << (at % 8)], at as u64).unwrap();
+
             let found = salvage(dir(&fs)).unwrap_or_else(|error| panic!("{context}: {error}"));
             match open(&fs) {
                 // Only the zeros after the last frame of an older segment may change without an error.
                 Ok(opened) => assert!(byte == 0 && without_covered_entries(opened.recovered) == whole, "{context}"),
                 Err(error) => assert!(matches!(error, StoreError::Damaged(_)) && !found.damage.is_empty(), "{context}"),
             }
+
             assert!(whole.entries.starts_with(&found.recovered.entries), "{context}: {found:?}");
             assert_eq!(found.recovered.snapshot.map(|snapshot| snapshot.index), Some(32), "{context}");
             assert_eq!(found.loss.last_saved, 32 + found.recovered.entries.len() as u64, "{context}");
@@ -255,5 +259,6 @@ fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_report
             }
         }
     }
+
     assert!(complete > incomplete && incomplete > 0, "{complete} complete, {incomplete} incomplete");
 }

@@ -67,6 +67,7 @@ fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
         let mut creation_ids = BTreeSet::new();
         let mut registered = BTreeMap::new();
         let mut note = |what: &str| *recorded.entry(what.to_owned()).or_default() += 1;
+
         for op in &outcome.history[..heal] {
             if op.typ == OpType::Ok && op.value.get("stale").is_some() {
                 note(if op.f == "read-run" { "stale read-run" } else { "stale read-shard" });
@@ -88,6 +89,7 @@ fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
             }
         }
     }
+
     let names = [
         "read-run",
         "stale read-run",

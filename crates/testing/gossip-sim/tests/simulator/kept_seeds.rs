@@ -1,5 +1,5 @@
-//! Regression seeds for fixed bugs. A build with planted bugs checks that each seed still fails with its bug reintroduced,
-//! because a change to the random choices can make a seed miss the bug.
+//! Regression seeds for fixed bugs. A build with planted bugs checks that each seed still fails
+//! with its bug reintroduced, because a change to the random choices can make a seed miss the bug.
 //!
 //! To find new seeds, run this for a few minutes:
 //! `gossip-sim sweep --unjudged --length normal --levels LEVEL --mutant NAME`.
@@ -109,7 +109,8 @@ mod mutants {
     }
 }
 
-/// In this seed every node's disk is full and the workers have finished, so the event queue empties before the fault phase ends.
+/// In this seed every node's disk is full and the workers have finished,
+/// so the event queue empties before the fault phase ends.
 #[test]
 fn the_fault_phase_ends_although_no_node_is_running() {
     assert_eq!(run(&Plan::new(2_096_255_328, AllFaults, Length::Normal)).violation, None);

@@ -43,7 +43,8 @@ struct State {
     /// True time.
     now: u8,
     shard: Shard,
-    /// The offset of the leader's clock from true time. The clock continues from the timestamp at the start of the term.
+    /// The offset of the leader's clock from true time.
+    /// The clock continues from the timestamp at the start of the term.
     ahead: i8,
     workers: [Worker; 2],
     /// The number of accepted writes.

@@ -1,4 +1,5 @@
-//! Lost and duplicated responses never make the checker reject a correct history, and they do not hide a wrong response.
+//! Lost and duplicated responses never make the checker reject a correct history,
+//! and they do not hide a wrong response.
 
 use std::collections::HashMap;
 

@@ -68,6 +68,7 @@ fn scenario() -> Vec<(&'static str, u128, Op, &'static str)> {
     let claim = || Op::Claim { worker: worker("w2"), lease_ms: LEASE };
     let lock = || Op::Lock { name: Item(vec![0]), worker: worker("w1"), lease_ms: LEASE, waited_ms: 0 };
     let wide = (0..6).map(|n| spec(&format!("n{n}"), &format!("{n}"), &format!("{n}a"))).collect::<Vec<_>>();
+
     vec![
         ("r", 1, Op::StartRun, "RUN_NOT_FOUND"),
         ("r", 2, Op::DeleteRun, "RUN_NOT_FOUND"),
@@ -199,6 +200,7 @@ fn the_model_accepts_real_responses_and_detects_wrong_rejections() {
     let mut state = State::new(quotas, Planted::NONE);
     let mut model = Model::new(ALLOWED);
     let mut reached = std::collections::BTreeSet::new();
+
     for (index, (run, op_id, op, expected)) in (1..).zip(scenario()) {
         let tenant = TenantId::parse("tenant", "t").unwrap();
         let command = Command { tenant, run: RunId::parse("run", run).unwrap(), op_id: OpId(op_id), op };
@@ -206,10 +208,12 @@ fn the_model_accepts_real_responses_and_detects_wrong_rejections() {
         let level = state.level().max(state.required_level(&command));
         state.set_level(level);
         model.set_level(level.0);
+
         let answer = state.apply(index, stamp, &command);
         let reason = answer.as_ref().err().map_or("", Rejection::reason);
         assert_eq!(reason, expected, "{command:?}: {answer:?}");
         reached.insert(reason);
+
         // The quota is exhausted when the invalid split points are sent, so both reasons are correct.
         let due = if reason == "SPLIT_POINT_INVALID" { "LIMIT_EXCEEDED" } else { reason };
         for wrong in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
@@ -221,9 +225,11 @@ fn the_model_accepts_real_responses_and_detects_wrong_rejections() {
             let verdict = model.clone().applied(index, stamp, &command, &Ok(Answer::Released), index);
             assert!(verdict.is_err(), "{command:?} must be rejected with {why:?}");
         }
+
         let checked = model.applied(index, stamp, &command, &answer, state.effect(index));
         checked.unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
     }
+
     let missing: Vec<&str> =
         refusals().iter().map(Rejection::reason).filter(|reason| !reached.contains(reason)).collect();
     assert_eq!(missing, Vec::<&str>::new(), "reasons that the scenario never produced");
@@ -287,6 +293,7 @@ fn the_model_checks_request_validation_on_both_sides_of_each_limit() {
     let retention = |ms| Op::SetRunRetention { retention_ms: Some(ms) };
     let member = |lease_ms| Op::JoinPool { worker: worker("w1"), lease_ms, capacity: None };
     let report = |bytes| Op::ReportItem { lease: lease("a", "w1", 1), reason: "x".repeat(bytes) };
+
     let pairs = [
         (add(1, 1), add(0, 1)),
         (add(1, 1), add(1, 0)),
@@ -303,6 +310,7 @@ fn the_model_checks_request_validation_on_both_sides_of_each_limit() {
         (park(1_024), park(1_025)),
         (roots(10_000), roots(10_001)),
     ];
+
     for (good, bad) in pairs {
         let good = command(good);
         let bad = command(bad);

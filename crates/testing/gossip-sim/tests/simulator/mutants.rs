@@ -70,19 +70,20 @@ const ALL: &[Row] = &[
     // Lost entries can also keep a run from finishing.
     (M::SetBackUnnoticed, AllFaults, &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"]),
     (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
-    // A node that accepted an outdated metadata entry may forward it. Its peers reject that message, which fails a simulator
-    // assertion.
+    // A node that accepted an outdated metadata entry may forward it.
+    // Its peers reject that message, which fails a simulator assertion.
     (M::OlderFactOverwrites, CommonFaults, &["G1", "panic"]),
 ];
 
-/// The bugs that the history checker must catch on its own. It reports the first response that differs from the model, which may
-/// be a side effect of the bug. These bugs are excluded:
+/// The bugs that the history checker must catch on its own. It reports the first response that differs from the model,
+/// which may be a side effect of the bug. These bugs are excluded:
 ///
 /// * `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked` stop the core or make
 ///   replicas diverge long before a worker notices.
 /// * `empty-learner-votes` and `set-back-unnoticed` are only visible if a second node is lost at the same moment.
 /// * `restore-keeps-fences`: the simulated workers never use the restored cluster.
-/// * `lease-length-unchecked` and `command-before-level`: histories record neither malformed requests nor the cluster level.
+/// * `lease-length-unchecked` and `command-before-level`:
+///   histories record neither malformed requests nor the cluster level.
 const BLIND: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
     (M::FenceUnchecked, NoFaults, &["L", "S1", "S2"]),
@@ -133,7 +134,8 @@ const BOUND: u64 = 20_000;
 /// The rule that catches the bug with this seed. If `blind`, only the history checker's violations count.
 fn caught_by(&(mutant, level, _): &Row, seed: u64, blind: bool) -> Option<&'static str> {
     let mut plan = Plan { planted: mutant.into(), blind, ..Plan::new(seed, level, mixed(seed)) };
-    // Pushes change the network's random choices, and with them the first rule that fails. Only gossip bugs depend on them.
+    // Pushes change the network's random choices, and with them the first rule that fails.
+    // Only gossip bugs depend on them.
     plan.gossip_push = matches!(mutant, M::GossipOwnFactsOnly | M::OlderFactOverwrites);
     let rule = run(&plan).violation?.rule;
     (!blind || matches!(rule, Rule::History(_))).then_some(rule.name())
@@ -265,6 +267,7 @@ fn shrunk_plan_is_minimal_and_still_fails() {
         plan.planted = Planted::from(M::FenceUnchecked);
         run(&plan).violation.map(|violation| (plan, violation.rule))
     });
+
     let mut all = 0;
     let mut left = 0;
     let mut cut = 0;
@@ -274,17 +277,20 @@ fn shrunk_plan_is_minimal_and_still_fails() {
         assert_eq!(violation.rule, rule);
         let outcome = run(&smaller);
         assert_eq!(outcome.violation.as_ref(), Some(&violation));
+
         // Removing any remaining operation makes the violation disappear.
         for &step in &outcome.begun {
             let mut less = smaller.clone();
             less.cut.operations.push(step);
             assert_ne!(run(&less).violation.map(|violation| violation.rule), Some(rule), "{step:?} is not needed");
         }
+
         let command = smaller.to_string();
         assert!(command.ends_with("--mutant fence-unchecked"), "{command}");
         cut += usize::from(command.contains("--omit-operations "));
         (all, left, seeds) = (all + run(&plan).begun.len(), left + outcome.begun.len(), seeds + 1);
     }
+
     // Runs differ in how far they shrink, so check the total.
     assert!(cut > 0, "no operation was left out of any run");
     assert!(seeds == 4 && left * 4 < all, "{left} of {all} operations remain across {seeds} runs");

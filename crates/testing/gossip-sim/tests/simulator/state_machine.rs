@@ -1,5 +1,5 @@
-//! `gossip-sim machine`: on random histories, the state machine and the checker's model give the same responses and hold the same
-//! state, across snapshots.
+//! `gossip-sim machine`: on random histories, the state machine and the checker's model give the same responses
+//! and hold the same state, across snapshots.
 
 use std::process::Command;
 

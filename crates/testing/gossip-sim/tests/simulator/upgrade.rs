@@ -28,8 +28,8 @@ mod mutants {
 
     use super::*;
 
-    /// The first safety rule that the bug violates. The bug may also keep a run from finishing, for example when the nodes'
-    /// cluster levels (format versions) diverge.
+    /// The first safety rule that the bug violates. The bug may also keep a run from finishing,
+    /// for example when the nodes' cluster levels (format versions) diverge.
     fn caught(mutant: Mutant, level: Level, builds: Builds) -> Option<Rule> {
         (1..=200).find_map(|seed| {
             let mut plan = Plan::new(seed, level, Length::Normal);

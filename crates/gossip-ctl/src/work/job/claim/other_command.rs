@@ -38,7 +38,8 @@ pub(super) async fn check_at_end(cx: &Context<'_>) {
     END.get_or_init(check).await;
 }
 
-/// The latest selected record. A warning is not worth stopping the work for, so there is none if the shards cannot be read.
+/// The latest selected record. A warning is not worth stopping the work for,
+/// so there is none if the shards cannot be read.
 async fn latest(cx: &Context<'_>, select: impl Fn(&Usage) -> bool) -> Option<Usage> {
     job::last_usage(&cx.worker.client, cx.worker.run(), select).await.ok()?
 }

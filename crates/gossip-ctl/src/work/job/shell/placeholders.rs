@@ -1,7 +1,8 @@
 //! Keeps an item from being executed when `{}` is inside the script of `sh -c`.
 //!
-//! An item with special characters is never pasted into the script. The script refers to a variable instead, and a shell does
-//! not execute the value of a variable. Where the value may be parsed again as code, such an item is refused.
+//! An item with special characters is never pasted into the script.
+//! The script refers to a variable instead, and a shell does not execute the value of a variable.
+//! Where the value may be parsed again as code, such an item is refused.
 
 use std::ffi::OsStr;
 use std::mem::take;

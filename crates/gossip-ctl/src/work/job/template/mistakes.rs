@@ -117,7 +117,8 @@ fn check_plain(braces: &Braces<'_>, command: &[OsString], kind: Kind) -> Result<
     Ok(Some(format!("{{{body}}} is not a placeholder here, so it is passed on unchanged. {columns}")))
 }
 
-/// Whether the braces stand for the item in a shell script that never reads it. Any other program gets the item appended.
+/// Whether the braces stand for the item in a shell script that never reads it.
+/// Any other program gets the item appended.
 fn replaces_item(braces: &Braces<'_>, command: &[OsString], kind: Kind) -> bool {
     let mut tokens = command.iter().flat_map(|word| syntax::tokens(word.as_encoded_bytes(), kind));
     if tokens.any(|token| matches!(token, Token::Value(_) | Token::From | Token::To)) {

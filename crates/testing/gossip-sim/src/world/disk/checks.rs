@@ -1,5 +1,5 @@
-//! Checks what a node would recover, on a copy of its disk. A wrong write is thus found even if the node does not restart
-//! before it is overwritten.
+//! Checks what a node would recover, on a copy of its disk.
+//! A wrong write is thus found even if the node does not restart before it is overwritten.
 
 use gossip_core::consensus::Recovered;
 
@@ -10,7 +10,8 @@ use crate::invariants::{Checked, Rule, Violation, ensure};
 use crate::reach::RunCoverage;
 
 impl Disk {
-    /// Checks recovery from a power loss if the last batch removed entries. Doing so after every batch would be too slow.
+    /// Checks recovery from a power loss if the last batch removed entries.
+    /// Doing so after every batch would be too slow.
     ///
     /// # Errors
     /// The node would not start, or would recover different data from what it wrote.

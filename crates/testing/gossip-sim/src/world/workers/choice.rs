@@ -29,18 +29,21 @@ impl World {
         if worker.scanner.is_some() {
             return self.scan(place);
         }
+
         worker.drop_expired(now);
         if let Some(draft) =
             self.eviction(place).or_else(|| self.operator_request(place)).or_else(|| self.pool_request(place))
         {
             return Some(draft);
         }
+
         if let Some(node) = self.about_to_resume()
             && self.workers[place].rng.chance_ppm(500_000)
         {
             let (run, shard) = self.workers[place].rng.pick(&self.directory.shards).cloned()?;
             return Some(Draft::query(ask_of(Query::Shard { run, shard }), false, node));
         }
+
         let worker = &mut self.workers[place];
         if std::mem::take(&mut worker.late_write) {
             return self.zombie_write(place);
@@ -48,6 +51,7 @@ impl World {
         if worker.held.is_empty() || worker.rng.chance_ppm(200_000) && worker.held.len() < MAX_LEASES {
             return self.without_lease(place);
         }
+
         let at = worker.rng.index(worker.held.len());
         let lease = worker.held[at].clone();
         if worker.rng.chance_ppm(40_000) {
@@ -60,6 +64,7 @@ impl World {
                 return None;
             }
         }
+
         let op = self.workers[place].under_lease(&lease, self.options.lease_ms);
         let command = self.workers[place].command(&lease.run, op);
         Some(self.maybe_unchecked(place, command, 0))
@@ -82,6 +87,7 @@ impl World {
         let wait = if worker.rng.chance_ppm(350_000) { worker.rng.within(20, 1_500) * MILLI } else { 0 };
         let name = worker.name.clone();
         let acquire = |shard| Op::Acquire { shard, worker: name.clone(), lease_ms };
+
         match worker.rng.weighted(&[26, 30, 12, 6, 4, 5, 10, 4, 6, 3, 3, 3, 1]) {
             0 => {
                 let (run, shard) = target?;
@@ -183,6 +189,7 @@ impl Worker {
     fn under_lease(&mut self, held: &Lease, lengths: (u64, u64)) -> Op {
         let lease = held.token.clone();
         let lease_ms = self.rng.within(lengths.0, lengths.1);
+
         match self.rng.weighted(&[34, 16, 12, 8, 3, 6, 8, 3, 3, 3]) {
             0 => Op::Checkpoint { lease, cursor: self.next_cursor(held) },
             1 => Op::Renew { lease, lease_ms },

@@ -1,7 +1,7 @@
 //! The load of the liveness mode: a few workers compete for two shards that are never completed.
 //!
-//! Their leases, waits and pauses last longer than the bound of A3. Otherwise an expiry or another request would hide a queue
-//! that is stuck.
+//! Their leases, waits and pauses last longer than the bound of A3.
+//! Otherwise an expiry or another request would hide a queue that is stuck.
 
 use gossip_core::coordination::{Command, Op, Query, Range, RunId, ShardSpec};
 

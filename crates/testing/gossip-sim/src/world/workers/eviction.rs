@@ -1,7 +1,7 @@
 //! A worker that writes to one shard until the op log must evict entries, and then resends its oldest commands.
 //!
-//! In runs whose history is recorded, it resends only writes that cannot take effect twice. In a separate run of its own, it
-//! resends any command near the op log's entry limit or byte limit.
+//! In runs whose history is recorded, it resends only writes that cannot take effect twice.
+//! In a separate run of its own, it resends any command near the op log's entry limit or byte limit.
 
 use std::collections::VecDeque;
 
@@ -107,12 +107,14 @@ impl World {
         let worker = &mut self.workers[place];
         // Use short delays, so that the worker finishes in time.
         worker.rest = Some(worker.rng.within(0, 3 * MILLI));
+
         if !std::mem::replace(&mut eviction.created, true) {
             let (creation, target) = script::single_shard_run(&mut worker.rng, &worker.name);
             eviction.target = Some(target);
             worker.intents = creation;
             return worker.intents.pop_front().map(|command| Draft::submit(command, 0));
         }
+
         if eviction.wrote.len() >= eviction.goal() || eviction.late.is_some() {
             if eviction.late.is_none() {
                 eviction.late = Some(eviction.plan(&mut worker.rng));
@@ -122,6 +124,7 @@ impl World {
             draft.first = Some(first);
             return Some(draft);
         }
+
         let (run, shard) = match &eviction.target {
             Some(target) => target.clone(),
             None => worker.rng.pick(&self.directory.shards)?.clone(),

@@ -82,8 +82,8 @@ impl Worker {
         }
     }
 
-    /// Retries a failed creation of a run; otherwise the workers would have nothing to do. The retry does not count as a step,
-    /// because without a leader the worker would soon use up all its steps.
+    /// Retries a failed creation of a run; otherwise the workers would have nothing to do.
+    /// The retry does not count as a step, because without a leader the worker would soon use up all its steps.
     pub(super) fn retry_creation(&mut self, command: &Command, failure: Failure) {
         let creation = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
         let there = ["RUN_EXISTS", "RUN_NOT_OPEN", "RUN_ENDED", "OP_ID_CONFLICT"].contains(&failure.reason);
@@ -133,11 +133,13 @@ impl World {
             self.workers[place].learn_in_pool_tenant(command, answer);
             return 0;
         }
+
         let now = self.queue.now();
         let operations = self.operations;
         let from_answer = self.planted.is(Mutant::HolderCountsFromAnswer);
         let worker = &mut self.workers[place];
         let first = if from_answer { worker.clock.read(now) } else { first };
+
         if worker.sent.iter().any(|sent| sent.succeeded && sent.command == *command) {
             self.reach.event(Rare::Replay);
         }
@@ -146,6 +148,7 @@ impl World {
             Some(eviction) => eviction.heard(command, answer, first),
             None => worker.remember(command, first, operations, true),
         }
+
         match answer {
             Answer::Granted(grant) => return self.granted(place, command, grant, first),
             Answer::Renewed { .. } => {
@@ -183,6 +186,7 @@ impl World {
             Answer::RunDeleted => self.run_deleted(&command.run),
             Answer::Released | Answer::Completed | Answer::Done => {}
         }
+
         if ends_lease(&command.op)
             && let Some(token) = command.op.lease()
         {

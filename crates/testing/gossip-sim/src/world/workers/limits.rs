@@ -52,8 +52,10 @@ impl World {
         Some(Draft::submit(worker.command(&run, op), 0))
     }
 
-    /// Whether a limit may have caused this failure. The final phase then removes the limit, so that the run can finish.
-    /// If the leader's clock is slow, a queued request times out before it is rejected, and its last retry may reach a follower.
+    /// Whether a limit may have caused this failure.
+    /// The final phase then removes the limit, so that the run can finish.
+    /// If the leader's clock is slow, a queued request times out before it is rejected,
+    /// and its last retry may reach a follower.
     pub(in crate::world) fn may_be_limited(&self, failure: Failure) -> bool {
         // A permanent fault keeps the cluster level from rising, so the request might never be accepted.
         let mut processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());

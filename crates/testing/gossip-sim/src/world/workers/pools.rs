@@ -1,7 +1,7 @@
 //! Requests for locks and for a pool with a retention, in a tenant with a byte quota.
 //!
-//! These requests occur in only some seeds. A separate random stream picks those seeds, so the others are unaffected. The
-//! history does not record them: the ledger compares each entry with the model.
+//! These requests occur in only some seeds. A separate random stream picks those seeds, so the others are unaffected.
+//! The history does not record them: the ledger compares each entry with the model.
 
 use gossip_core::coordination::{Answer, Command, Cursor, Item, LeaseRef, Op, QuotaChange, RunId, ShardId, TenantId};
 

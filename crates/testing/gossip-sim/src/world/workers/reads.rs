@@ -1,7 +1,7 @@
 //! Handles and records the results of reads.
 //!
-//! A `read-run` op reads the run's status and then its shards, and is recorded as one operation. In that order, an ended run's
-//! shards must have ended too.
+//! A `read-run` op reads the run's status and then its shards, and is recorded as one operation.
+//! In that order, an ended run's shards must have ended too.
 
 use gossip_core::coordination::limits::MAX_PAGE;
 use gossip_core::coordination::{Query, RunId, RunStatus, View};

@@ -1,7 +1,7 @@
 //! Workers that run the commit loop and page store of `gossip-scan`, on a simulated file server.
 //!
-//! A scanner may crash between any two steps. The file server may fail a write, or lose power in the middle of one. In the end,
-//! the pages reachable from the shards' cursors must contain each file once (invariant S9).
+//! A scanner may crash between any two steps. The file server may fail a write, or lose power in the middle of one.
+//! In the end, the pages reachable from the shards' cursors must contain each file once (invariant S9).
 
 mod shard;
 
@@ -140,6 +140,7 @@ impl World {
         if scanner.committer.is_none() {
             scanner.committer = Some(Rc::new(Committer::new(self.folder.open().ok()?)));
         }
+
         let worker = &mut self.workers[place];
         let (state, command) = match std::mem::take(&mut scanner.state) {
             State::Claiming => {
@@ -166,6 +167,7 @@ impl World {
                 }
             },
         };
+
         scanner.state = state;
         command
     }
@@ -215,7 +217,8 @@ impl World {
         };
     }
 
-    /// Checks that the committed pages contain each file once, even after a power loss. Returns the number of uncommitted pages.
+    /// Checks that the committed pages contain each file once, even after a power loss.
+    /// Returns the number of uncommitted pages.
     pub(in crate::world) fn check_scan(&mut self) -> u64 {
         if !self.options.scan {
             return 0;

@@ -75,6 +75,7 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
     };
     let register = |shards, start| Op::RegisterShards { shards, start };
     let wide = Range::new(key(span(&right).0 - 9), []);
+
     let ops = vec![
         Op::CreateRun { metadata: Vec::new() },
         Op::CreateRun { metadata: Vec::new() },
@@ -99,10 +100,12 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
         Op::DeleteRun,
         acquire("b"),
     ];
+
     let mut commands: VecDeque<Command> = ops.into_iter().map(|op| command(rng, &run, op)).collect();
     if rng.chance_ppm(300_000) {
         commands.truncate(rng.within(3, 15) as usize);
     }
+
     // Some commands are sent twice in a row.
     if let Some(again) = rng.pick(commands.make_contiguous()).cloned() {
         let at = commands.iter().position(|known| *known == again).unwrap_or(0);

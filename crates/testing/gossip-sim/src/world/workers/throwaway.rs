@@ -1,8 +1,9 @@
-//! Throwaway runs: a worker creates one under load, ends it and deletes it, all recorded in the history. Other workers use its
-//! shards meanwhile, and their calls arrive late.
+//! Throwaway runs: a worker creates one under load, ends it and deletes it, all recorded in the history.
+//! Other workers use its shards meanwhile, and their calls arrive late.
 //!
-//! Each run has a unique name, and continues only if every attempt to create it was answered. A duplicate request that arrived
-//! after the deletion would create a second run with that name, and make the history ambiguous.
+//! Each run has a unique name, and continues only if every attempt to create it was answered.
+//! A duplicate request that arrived after the deletion would create a second run with that name,
+//! and make the history ambiguous.
 
 use std::collections::VecDeque;
 
@@ -31,9 +32,11 @@ pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Co
     let acquire =
         |at: usize| Op::Acquire { shard: shards[at].shard.clone(), worker: worker.clone(), lease_ms: LEASE_MS };
     let reason = || "throwaway run".to_owned();
+
     let mut ops = vec![Op::CreateRun { metadata: Vec::new() }];
     ops.extend(registration(rng, shards.clone()));
     let creation = ops.len();
+
     if rng.chance_ppm(500_000) {
         ops.push(Op::DeleteRun);
     }
@@ -46,10 +49,12 @@ pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Co
         2 => ops.extend([acquire(0), Op::FailRun { reason: reason() }]),
         _ => ops.push(Op::CancelRun { reason: reason() }),
     }
+
     ops.push(Op::DeleteRun);
     if rng.chance_ppm(300_000) {
         ops.extend([acquire(0), Op::DeleteRun]);
     }
+
     let mut life: VecDeque<Command> = ops.into_iter().map(|op| command(rng, run, op)).collect();
     if rng.chance_ppm(300_000) {
         // Repeat one command after its response.

@@ -1,7 +1,7 @@
 //! The seed that last caught each planted bug. A test tries it first, and searches only if it misses.
 //!
-//! `UPDATE_SEEDS=1` stores the seeds that a search found. `SEARCH_SEEDS=1` ignores the stored ones, which shows that the
-//! simulator still finds every bug without them.
+//! `UPDATE_SEEDS=1` stores the seeds that a search found. `SEARCH_SEEDS=1` ignores the stored ones,
+//! which shows that the simulator still finds every bug without them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
