@@ -195,39 +195,35 @@ impl Caller {
             self.spawn_duplicate(invoke.clone(), late, Arc::clone(&request));
         }
         let answer = answer.await;
-        if answer.0.as_ref().is_err_and(|error| !error.definite) {
-            self.learn(invoke, request);
+        if is_undecided(&answer) {
+            self.duplicates.spawn(self.clone().resend_until_answered(invoke, request));
         }
         self.end(call, answer)
     }
 
     /// Resends a call with the same op id until it is answered.
-    fn learn<T, F>(
-        &self,
+    async fn resend_until_answered<T, F>(
+        self,
         invoke: impl Fn(i64) -> Call + Send + 'static,
         request: Arc<impl Fn(Client) -> F + Send + Sync + 'static>,
     ) where
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let (client, resender) = (self.duplicate.clone(), Arc::clone(&self.resender));
-        let recorder = self.recorder.clone();
-        let duplicates = self.duplicates.clone();
-        self.duplicates.spawn(async move {
-            for _ in 0..MAX_RETRIES {
-                let permit = duplicates.resend_permit().await;
-                let call = invoke(duplicates.process());
-                let resender = resender.try_lock();
-                let answer = with_place(request(resender.as_deref().unwrap_or(&client).clone())).await;
-                drop(permit);
-                // One attempt may be rejected while another is still on its way.
-                let is_open = answer.0.as_ref().is_err_and(|error| !error.definite);
-                if note(&recorder, call, answer) && !is_open {
-                    return;
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
+        for _ in 0..MAX_RETRIES {
+            let permit = self.duplicates.resend_permit().await;
+            let call = invoke(self.duplicates.process());
+            let resender = self.resender.try_lock();
+            let answer = with_place(request(resender.as_deref().unwrap_or(&self.duplicate).clone())).await;
+            drop(permit);
+
+            // One attempt may be rejected while another is still on its way.
+            let is_open = is_undecided(&answer);
+            if note(&self.recorder, call, answer) && !is_open {
+                return;
             }
-        });
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
     }
 
     fn spawn_duplicate<T, F>(
@@ -242,22 +238,27 @@ impl Caller {
         let delay = self.duplicate_delay(late);
         let elsewhere: &String = self.dice.pick(&self.endpoints);
         let elsewhere = self.duplicate.pinned(elsewhere);
-        let client = self.duplicate.clone();
-        let recorder = self.recorder.clone();
-        let duplicates = self.duplicates.clone();
+        let caller = self.clone();
+
         self.duplicates.spawn(async move {
             tokio::time::sleep(delay).await;
-            let call = invoke(duplicates.process());
-            duplicates.note_sent();
+            let call = invoke(caller.duplicates.process());
+            caller.duplicates.note_sent();
             let answer = match with_place(request(elsewhere)).await {
                 // That node did not accept the request, so try the others.
                 (Err(error), _) if error.definite && is_routing_error(&error.reason) => {
-                    with_place(request(client)).await
+                    with_place(request(caller.duplicate.clone())).await
                 }
                 answer => answer,
             };
-            if note(&recorder, call, answer) {
-                duplicates.note_answered();
+
+            let is_open = is_undecided(&answer);
+            if note(&caller.recorder, call, answer) {
+                caller.duplicates.note_answered();
+            }
+            // The original's response does not decide this: after a rejection, the duplicate can still take effect.
+            if is_open {
+                caller.resend_until_answered(invoke, request).await;
             }
         });
     }
@@ -275,6 +276,10 @@ impl Caller {
         };
         Duration::from_millis(self.dice.below(most.max(1)))
     }
+}
+
+fn is_undecided<T>((outcome, _): &Placed<T>) -> bool {
+    outcome.as_ref().is_err_and(|error| !error.definite)
 }
 
 /// Records the completion of a background call. Returns whether the service has processed it.
@@ -295,4 +300,48 @@ fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T
 /// Whether a node rejected the request without processing it.
 fn is_routing_error(reason: &str) -> bool {
     matches!(reason, "NOT_LEADER" | "UNREACHABLE" | "STOPPING" | "OVERLOADED")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use gossip_check::history::OpType;
+    use gossip_check::service::Mutation;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_duplicate_is_resent_until_its_outcome_is_known() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let timeout = Duration::from_millis(40);
+        let mut caller = Caller::new(Start {
+            endpoints: vec![silent.local_addr().unwrap().to_string()],
+            options: Options { deadline: timeout, attempt: timeout, retries: 0, ..Options::default() },
+            tls: None,
+            recorder: Recorder::start(),
+            process: 0,
+            step: 1,
+            lease: timeout,
+            seed: 1,
+            rate: 1000.0,
+            duplicates: Duplicates::default(),
+        })
+        .unwrap();
+        caller.duplicates.set(true);
+
+        // The original succeeds. The responses to the duplicate and to its first retry are lost.
+        let mut lost = caller.client.delete_run(caller.client.op_id(), "r").await.unwrap_err();
+        lost.definite = false;
+        let responses = Mutex::new([Ok(()), Err(lost.clone()), Err(lost), Ok(())].into_iter());
+        let respond = move |_| std::future::ready(responses.lock().unwrap().next().unwrap());
+        let request = Request { run: "r".into(), op_id: "1".into(), mutation: Mutation::DeleteRun };
+        caller.send(&request, DuplicateDelay::Soon, respond).await.unwrap();
+
+        assert_eq!(caller.duplicates.end(Duration::from_secs(60)).await, [""; 0]);
+        let history = caller.recorder.history();
+        let ends: Vec<OpType> = history.iter().map(|op| op.typ).filter(|typ| *typ != OpType::Invoke).collect();
+        assert_eq!(ends, [OpType::Ok, OpType::Info, OpType::Info, OpType::Ok]);
+    }
 }
