@@ -3,7 +3,6 @@
 //! Each part has its own tenant, so unrecorded calls cannot affect the runs that the history records.
 
 mod backups;
-mod failover;
 pub mod flood;
 mod forwarded;
 mod guards;
@@ -11,7 +10,6 @@ pub mod large_writes;
 mod overtaking;
 mod pages;
 pub mod restore;
-mod retries;
 mod waits;
 
 use std::path::PathBuf;
@@ -51,7 +49,7 @@ pub struct Context {
     pub seed: u64,
     /// The bytes per second of the narrowest links, if the schedule narrows them.
     pub link_rate: Option<u64>,
-    /// Whether to check the effect of each write that the nodes must forward.
+    /// Whether to send forwarded writes during the faults, which a fault point needs.
     pub forwards: bool,
     /// Becomes true when the load ends.
     pub over: watch::Receiver<bool>,
@@ -109,8 +107,6 @@ impl SideLoad {
         }
         tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
-        tasks.spawn(until_over(context.over.clone(), retries::run(context.clone(), violations.clone())));
-        tasks.spawn(until_over(context.over.clone(), failover::run(context.clone())));
         for kind in waits::Kind::ALL {
             tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind, violations.clone())));
         }
@@ -119,8 +115,6 @@ impl SideLoad {
         }
         if context.forwards {
             tasks.spawn(until_over(context.over.clone(), forwarded::run(context.clone(), violations.clone())));
-        } else {
-            tasks.spawn(until_over(context.over.clone(), forwarded::probe_forever(context.clone())));
         }
         // The large run would raise the bound on the stored data in every quiet phase.
         let lists_pages = Stream::new(context.seed, "pages").chance(50);

@@ -88,14 +88,23 @@ impl Events {
     /// Counts the events in a history.
     pub fn add_history(&self, ops: &[Op]) {
         ops.iter().filter_map(of_released_point).for_each(|event| self.add(event));
+
+        let mut calls_by_op_id: BTreeMap<Option<&str>, usize> = BTreeMap::new();
         for op in ops.iter().filter(|op| op.is_client()) {
             let log = |key| op.ext.get("log")?.get(key).and_then(Value::as_i64);
             let field = |key| op.value.get(key).and_then(Value::as_i64).unwrap_or_default();
+            let calls = calls_by_op_id.entry(op.value.get("op-id").and_then(Value::name)).or_default();
+            *calls += usize::from(op.typ == OpType::Invoke);
+
             if op.typ == OpType::Info {
                 self.add(Event::CallUnanswered);
             }
             if log("effect").zip(log("index")).is_some_and(|(effect, index)| (1..index).contains(&effect)) {
                 self.add(Event::ResponseReplayed);
+                // The harness made only this call, so the client library sent the earlier attempt.
+                if *calls == 1 {
+                    self.add(Event::ClientRetried);
+                }
             }
             if op.f == "renew" && op.typ == OpType::Ok && field("deadline") - field("granted") > field("lease-ms") {
                 self.add(Event::ShortRenewal);
@@ -145,6 +154,15 @@ mod tests {
     use gossip_check::history::read_str;
 
     use super::*;
+
+    #[test]
+    fn a_repeated_response_is_a_retry_of_the_client_only_in_the_first_call() {
+        let call = r#"{:process 0 :type :invoke :f :release :value {:op-id "a"} :time 1}
+                      {:process 0 :type :ok :f :release :value {:op-id "a"} :log {:index 9 :effect 8} :time 1}"#;
+        let events = Events::default();
+        events.add_history(&read_str(&[call, call].join("\n")).unwrap());
+        assert_eq!(["response-replayed", "client-retried"].map(|name| events.counts()[name]), [2, 1]);
+    }
 
     #[test]
     fn events_are_counted_in_logs_and_histories_and_near_misses_are_not() {

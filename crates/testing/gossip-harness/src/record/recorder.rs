@@ -14,7 +14,6 @@ use crate::record::clock::Clock;
 pub(crate) enum FirstProcess {
     Guards = 900_000_000,
     Waits = 950_000_000,
-    Failover = 960_000_000,
     LargeWrites = 970_000_000,
     Duplicates = 1_000_000_000,
 }

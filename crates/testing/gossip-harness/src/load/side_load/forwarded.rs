@@ -1,7 +1,9 @@
 //! Sends writes that the nodes must forward to the leader, and checks that each response tells the truth.
 //!
-//! Each write creates a new run, and is sent once. The run must then exist after a success, and must not exist after a
-//! definite failure. After the faults, every node must be able to forward a write.
+//! With fault points, each write creates a new run, and is sent once. The run must then exist after a success, and must
+//! not exist after a definite failure.
+//!
+//! After the faults of any run, every node must be able to forward a write. The simulation cannot check that under TLS.
 
 use std::path::Path;
 use std::time::Duration;
@@ -25,21 +27,10 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Long enough for a node to notice that the leader has gone.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Without fault points, the writes are rarer and change nothing, so that the state does not grow.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node is tried after the faults.
 const FINAL_PROBES: usize = 20;
 const PROBED_RUN: &str = "probed";
-
-/// Keeps every node forwarding while the leader changes.
-pub(super) async fn probe_forever(context: Context) -> Result<()> {
-    let dialer = dialer(context.certs.as_deref())?;
-    for node in context.nodes.iter().cycle() {
-        sleep(PROBE_INTERVAL).await;
-        probe(&context, &dialer, node).await?;
-    }
-    Ok(())
-}
 
 /// The faults must have ended.
 pub(super) async fn check_recovery(context: &Context, violations: &Violations) -> Result<()> {
