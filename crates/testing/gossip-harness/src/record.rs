@@ -3,6 +3,7 @@
 pub mod clock;
 pub mod coverage;
 pub mod events;
+pub mod finding;
 pub mod history_file;
 pub mod recorder;
 pub mod result;

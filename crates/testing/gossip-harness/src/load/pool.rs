@@ -8,11 +8,13 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use gossip_check::guarantees::Invariant::S1;
 use gossip_check::history::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::load::gossipctl::{Script, Settings, Supervised, failure};
+use crate::record::finding::Finding;
 use crate::rng::Stream;
 
 const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-owner");
@@ -64,7 +66,7 @@ enum Change {
 ///
 /// # Errors
 /// The pool could not be created, a file could not be used, or a process could not be started.
-pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<String>> {
+pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<Finding>> {
     let mut pool = Pool {
         script: settings.install("gossip-owner", SCRIPT)?,
         journal: settings.write(JOURNAL, "")?,
@@ -75,6 +77,7 @@ pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<
         started: 0,
         changes: Vec::new(),
         panics: Vec::new(),
+        orphan: None,
     };
     pool.create(&over).await?;
     for _ in 0..=MIN_WORKERS {
@@ -87,7 +90,7 @@ pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<
         pool.change_workers().await?;
     }
     pool.finish().await?;
-    Ok(pool.panics)
+    Ok(pool.panics.into_iter().map(Finding::other).chain(pool.orphan).collect())
 }
 
 fn item(number: u64) -> String {
@@ -106,6 +109,8 @@ struct Pool {
     /// The rest of the current round.
     changes: Vec<Change>,
     panics: Vec<String>,
+    /// A command that outlived its worker.
+    orphan: Option<Finding>,
 }
 
 impl Pool {
@@ -263,7 +268,8 @@ impl Pool {
         let deadline = Instant::now() + ORPHAN_TIMEOUT;
         while let Some((item, worker)) = self.observe().await?.first() {
             if Instant::now() > deadline {
-                self.panics.push(format!("S1: {item} still runs {ORPHAN_TIMEOUT:?} after {worker} was killed"));
+                let message = format!("{item} still runs {ORPHAN_TIMEOUT:?} after {worker} was killed");
+                self.orphan = Some(Finding::of(S1, message));
                 break;
             }
         }

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use gossip_check::guarantees::Invariant;
 use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec, Tls};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -25,6 +26,7 @@ use crate::faults::proxy::Link;
 use crate::load::workload::NodeAddress;
 use crate::record::coverage::Coverage;
 use crate::record::events::Events;
+use crate::record::finding::Finding;
 use crate::record::recorder::Recorder;
 use crate::rng::Stream;
 
@@ -68,20 +70,29 @@ impl Context {
 
 /// Incorrect results from the service or the client. Clones share the list.
 #[derive(Clone, Debug, Default)]
-struct Violations(Arc<Mutex<Vec<String>>>);
+struct Violations(Arc<Mutex<Vec<Finding>>>);
 
 impl Violations {
-    /// A bug may affect every call, so only the first few violations are kept.
+    /// A bug may affect every call, so only the first few violations of each guarantee are kept.
     const KEPT: usize = 5;
 
-    fn add(&self, violation: String) {
+    fn add(&self, guarantee: Invariant, message: String) {
+        self.keep(Finding::of(guarantee, message));
+    }
+
+    /// Adds a failure that no guarantee describes.
+    fn add_other(&self, message: String) {
+        self.keep(Finding::other(message));
+    }
+
+    fn keep(&self, violation: Finding) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() < Self::KEPT {
+        if all.iter().filter(|kept| kept.guarantee == violation.guarantee).count() < Self::KEPT {
             all.push(violation);
         }
     }
 
-    fn take(&self) -> Vec<String> {
+    fn take(&self) -> Vec<Finding> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -123,7 +134,7 @@ impl SideLoad {
 
     /// Waits for the tasks, and runs the final checks with `client` if the cluster is available. Returns the violations and the
     /// harness errors.
-    pub async fn finish(self, client: Option<&Client>) -> (Vec<String>, Vec<String>) {
+    pub async fn finish(self, client: Option<&Client>) -> (Vec<Finding>, Vec<String>) {
         let mut errors = join_all(self.tasks).await;
         if let Some(client) = client {
             errors.extend(self.guards.check_runs(client).await.err());

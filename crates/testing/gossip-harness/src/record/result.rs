@@ -21,6 +21,8 @@ pub const NODE: &str = "node";
 pub const DIGEST: &str = "digest";
 /// The checker of the contract load.
 pub const CONTRACT: &str = "contract";
+/// The checks that the other loads make themselves.
+pub const LOAD: &str = "load";
 /// The checker that repeats the run's membership changes.
 pub const MEMBERSHIP: &str = "membership";
 /// The checker of the quiet phase.
@@ -134,6 +136,7 @@ impl RunResult {
 pub fn failed_checkers(checkers: &[Checker], node_failures: &[String]) -> Vec<String> {
     let failed = checkers.iter().filter(|checker| checker.validity == Validity::False);
     let mut names: Vec<String> = failed.map(|checker| checker.name.clone()).collect();
+    names.dedup();
     if !node_failures.is_empty() && names.iter().all(|name| name != "nodes") {
         names.push("nodes".into());
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gossip_check::guarantees::Invariant::S8;
 use gossip_client::{Client, Consistency, Error, with_place};
 use gossip_common::backup::Check;
 use tokio::time::sleep;
@@ -29,7 +30,7 @@ pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Res
                     context.coverage.checked("ClusterService/Backup");
                 }
                 Ok(false) => {}
-                Err(problem) => violations.add(format!("S8: a linearizable backup from {} {problem}", node.name)),
+                Err(problem) => violations.add(S8, format!("a linearizable backup from {} {problem}", node.name)),
             }
         }
     }

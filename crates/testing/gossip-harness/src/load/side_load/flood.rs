@@ -131,7 +131,7 @@ impl Flood {
             "flood: {claims} claims and {creations} creations rejected, {failed} calls failed temporarily, \
              {completed} shards completed at the quota"
         ));
-        diagnostics.system.extend(tenant.violations.take().iter().map(|violation| format!("the flood: {violation}")));
+        diagnostics.system.extend(tenant.violations.take().iter().map(|found| format!("the flood: {}", found.message)));
         diagnostics.harness.extend(errors.iter().map(|error| format!("the flood: {error:#}")));
     }
 }
@@ -163,7 +163,7 @@ impl Tenant {
                 Err(error) => bail!("a run was rejected at {used} of {QUOTA} bytes: {error}"),
             }
         }
-        self.violations.add(format!("runs were created beyond the quota of {QUOTA} bytes"));
+        self.violations.add_other(format!("runs were created beyond the quota of {QUOTA} bytes"));
         Ok(())
     }
 
@@ -204,8 +204,8 @@ impl Tenant {
                 Err(error) if error.kind() == expected => _ = rejected.fetch_add(1, Relaxed),
                 Err(error) if error.is_passing() => _ = counts.failed_calls.fetch_add(1, Relaxed),
                 // `RUN_EXISTS`, for example, shows that a call without a response has succeeded.
-                Err(error) => self.violations.add(format!("the request for {what} returned {error}")),
-                Ok(()) => self.violations.add(format!("the request for {what} succeeded")),
+                Err(error) => self.violations.add_other(format!("the request for {what} returned {error}")),
+                Ok(()) => self.violations.add_other(format!("the request for {what} succeeded")),
             }
             sleep(INTERVAL).await;
         }
@@ -215,7 +215,7 @@ impl Tenant {
     async fn hold(self, duration: Duration) -> Result<()> {
         for shard in 0..HELD_SHARDS {
             if let Err(error) = self.finish_shard(shard, duration / u32::from(HELD_SHARDS)).await {
-                self.violations.add(format!("at the quota, the holder's {error:#}"));
+                self.violations.add_other(format!("at the quota, the holder's {error:#}"));
                 break;
             }
             self.counts.completed_shards.fetch_add(1, Relaxed);
@@ -241,7 +241,7 @@ impl Tenant {
         match self.create("before-deletion").await {
             Err(error) if error.kind() == Reason::LimitExceeded => {}
             Err(error) => return Err(error.into()),
-            Ok(()) => self.violations.add("after the load, a run was created beyond the quota".into()),
+            Ok(()) => self.violations.add_other("after the load, a run was created beyond the quota".into()),
         }
         let steps = async {
             self.until_decided(|op| client.cancel_run(op, HELD, "to make room")).await.context("cancelling a run")?;
@@ -253,7 +253,7 @@ impl Tenant {
             self.create("after-deletion").await.context("creating a run after a deletion")
         };
         if let Err(error) = steps.await {
-            self.violations.add(format!("no room was made: {error:#}"));
+            self.violations.add_other(format!("no room was made: {error:#}"));
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use gossip_check::guarantees::Invariant::{L, S6, S8};
 use gossip_client::{Client, Consistency, Reason};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::CreateRunRequest;
@@ -39,7 +40,7 @@ pub(super) async fn check_recovery(context: &Context, violations: &Violations) -
         let mut tries = 1;
         while let Some(problem) = probe(context, &dialer, node).await? {
             if tries == FINAL_PROBES {
-                violations.add(format!("S6: after the faults, {} cannot forward a write: {problem}", node.name));
+                violations.add(S6, format!("after the faults, {} cannot forward a write: {problem}", node.name));
                 return Ok(());
             }
             tries += 1;
@@ -79,9 +80,9 @@ pub(super) async fn run(context: Context, violations: Violations) -> Result<()> 
         let Some(outcome) = create_through(&context, &dialer, node, &run).await? else { continue };
         let node = &node.name;
         match (outcome, exists(&reader, &run).await) {
-            (Ok(()), false) => violations.add(format!("S8: {node} acknowledged a forwarded write that was lost")),
+            (Ok(()), false) => violations.add(S8, format!("{node} acknowledged a forwarded write that was lost")),
             (Err(ErrorDetail { definite: true, reason, .. }), true) => {
-                violations.add(format!("L: a forwarded write took effect, although {node} rejected it with {reason}"));
+                violations.add(L, format!("a forwarded write took effect, although {node} rejected it with {reason}"));
             }
             _ => {}
         }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
+use gossip_check::guarantees::Invariant::S1;
 use gossip_check::history::Value;
 use gossip_client::clock::Moment;
 use gossip_client::{
@@ -130,9 +131,12 @@ impl Guards {
                 let name = shard.shard;
                 match (shard.status, missing) {
                     (ShardStatus::Done, Some(key)) => {
-                        self.violations.add(format!("shard {name} was completed, but key {key:?} was never processed"));
+                        self.violations
+                            .add_other(format!("shard {name} was completed, but key {key:?} was never processed"));
                     }
-                    (ShardStatus::Parked, _) => self.violations.add(format!("shard {name} was parked without cause")),
+                    (ShardStatus::Parked, _) => {
+                        self.violations.add_other(format!("shard {name} was parked without cause"))
+                    }
                     _ => {}
                 }
             }
@@ -173,13 +177,13 @@ impl Attempt<'_> {
                     sleep(CHECK_INTERVAL).await;
                 }
                 violations
-                    .add(format!("S1: Client::work kept running on shard {} after its lease was lost", shard.name()));
+                    .add(S1, format!("Client::work kept running on shard {} after its lease was lost", shard.name()));
             }
             result
         };
         client.work_with(run, name, self.options, each).await?;
         match client.get_run(run, Consistency::Linearizable).await?.value.status {
-            RunStatus::Active => violations.add(format!("Client::work returned before run {run} had ended")),
+            RunStatus::Active => violations.add_other(format!("Client::work returned before run {run} had ended")),
             _ => context.events.add(Event::WorkFinished),
         }
         Ok(())
@@ -241,7 +245,7 @@ impl<'a> Section<'a> {
         }
         let early = self.guard.believed_until().before(self.notice).since(Moment::now());
         if !early.is_zero() {
-            self.guards.violations.add(format!("a guard gave up its lease {early:?} before its notice was due"));
+            self.guards.violations.add_other(format!("a guard gave up its lease {early:?} before its notice was due"));
         }
     }
 

@@ -39,7 +39,7 @@ pub(super) async fn run(context: Context, link_rate: u64, violations: Violations
         match leader.register_shards(client.op_id(), "absent", shards, false).await {
             Err(error) if error.kind() == Reason::RunNotFound => call.ok(|sent| sent),
             Err(error) => _ = call.failed(&error),
-            Ok(_) => violations.add("shards were registered in a run that does not exist".into()),
+            Ok(_) => violations.add_other("shards were registered in a run that does not exist".into()),
         }
     }
     Ok(())

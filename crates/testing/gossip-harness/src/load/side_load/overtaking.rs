@@ -23,10 +23,10 @@ pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Res
         let ((slow, slow_at), (fast, fast_at)) = tokio::join!(biased; release("absent"), release(""));
         match (slow, fast) {
             (slow @ (Ok(()) | Err(Reason::InvalidArgument)), _) => {
-                violations.add(format!("a release in a run that does not exist returned {slow:?}"));
+                violations.add_other(format!("a release in a run that does not exist returned {slow:?}"));
             }
             (_, fast @ (Ok(()) | Err(Reason::RunNotFound))) => {
-                violations.add(format!("a release without a run name returned {fast:?}"));
+                violations.add_other(format!("a release without a run name returned {fast:?}"));
             }
             (Err(Reason::RunNotFound), Err(Reason::InvalidArgument)) if fast_at < slow_at => {
                 context.events.add(Event::ResponseOvertaken);

@@ -1,5 +1,6 @@
 //! Lists a run whose shards exceed the byte limit of a page, but not its row limit. No workload has such a run.
 
+use gossip_check::guarantees::Invariant::S4;
 use gossip_client::{Client, Consistency, Error, ShardSpec};
 
 use super::Violations;
@@ -30,7 +31,7 @@ pub(super) async fn check(client: &Client, violations: &Violations) -> Result<()
     }
     let wrong = shards.iter().filter(|spec| listed.iter().filter(|name| **name == spec.shard).count() != 1).count();
     if wrong > 0 {
-        violations.add(format!("S4: the pages of a listing omit or repeat {wrong} of {} shards", shards.len()));
+        violations.add(S4, format!("the pages of a listing omit or repeat {wrong} of {} shards", shards.len()));
     }
     client.cancel_run(client.op_id(), RUN, "listed").await?;
     client.delete_run(client.op_id(), RUN).await

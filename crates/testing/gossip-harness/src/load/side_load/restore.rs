@@ -8,11 +8,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use gossip_check::guarantees::Invariant::{S2, S8};
 use gossip_client::Consistency::Linearizable;
 use gossip_client::{Client, Cursor, Grant, RunInfo, ShardInfo, ShardSpec, with_place};
 
 use super::{backups, ensure_run};
 use crate::cluster::Cluster;
+use crate::record::finding::Finding;
 
 /// The folder for the backup and the restored nodes' logs, inside a run's folder.
 pub const FOLDER: &str = "restored";
@@ -34,7 +36,7 @@ type Contents = BTreeMap<String, String>;
 ///
 /// # Errors
 /// A cluster did not serve, or the backup could not be restored.
-pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<String>> {
+pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<Finding>> {
     let client = original.client()?.for_tenant(TENANT);
     ensure_run(&client, RUN, vec![ShardSpec::new(SHARD, "", "")]).await?;
     let before = acquire(&client).await?;
@@ -55,28 +57,34 @@ pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<String>> {
     std::fs::create_dir(&folder).and_then(|()| std::fs::write(&file, backup)).context("writing the backup")?;
     let mut restored = Cluster::start(original.restored_plan(file, folder)).await?;
     let client = restored.client()?.for_tenant(TENANT);
-    let mut violations = Vec::from_iter(difference(&expected, &contents(&client).await?));
+    let changed = difference(&expected, &contents(&client).await?);
+    let mut violations = Vec::from_iter(changed.map(|message| Finding::of(S8, message)));
+
     for Grant { lease, .. } in [&before, &after] {
         match client.renew(client.op_id(), RUN, lease, LEASE).await {
             Ok(_) => {
-                violations.push(format!("S2: the restored cluster renewed the old lease with fence {}", lease.fence))
+                let message = format!("the restored cluster renewed the old lease with fence {}", lease.fence);
+                violations.push(Finding::of(S2, message));
             }
             Err(error) if error.is_lease_lost() => {}
             Err(error) => return Err(error.into()),
         }
     }
+
     if violations.is_empty() {
         let (grant, first_write) = with_place(acquire(&client)).await;
         let fences = (grant?.lease.fence, after.lease.fence);
         let indexes = first_write.zip(last_write).context("a response has no log index")?;
-        for (what, (new, old)) in [("S2: fence", fences), ("S8: log index", (indexes.0.index, indexes.1.index))] {
+        for (id, what, (new, old)) in [(S2, "fence", fences), (S8, "log index", (indexes.0.index, indexes.1.index))] {
             if new <= old {
-                violations.push(format!("{what} {new} of the restored cluster is not above the original's {old}"));
+                let message = format!("{what} {new} of the restored cluster is not above the original's {old}");
+                violations.push(Finding::of(id, message));
             }
         }
     }
+
     restored.stop().await;
-    violations.extend(restored.deaths().iter().map(|death| format!("restored node {death}")));
+    violations.extend(restored.deaths().iter().map(|death| Finding::other(format!("restored node {death}"))));
     Ok(violations)
 }
 
@@ -142,7 +150,7 @@ async fn contents(client: &Client) -> Result<Contents> {
 fn difference(expected: &Contents, found: &Contents) -> Option<String> {
     let path = expected.keys().chain(found.keys()).find(|path| expected.get(*path) != found.get(*path))?;
     let [expected, found] = [expected, found].map(|contents| contents.get(path).map_or("absent", String::as_str));
-    Some(format!("S8: {path} was {expected} at the backup, but is {found} after the restore"))
+    Some(format!("{path} was {expected} at the backup, but is {found} after the restore"))
 }
 
 #[cfg(test)]

@@ -200,7 +200,7 @@ impl Round<'_> {
                 let previous = sender.send_replace(change);
                 if change <= previous {
                     self.violations
-                        .add(format!("a watch returned the change of entry {change} after that of {previous}"));
+                        .add_other(format!("a watch returned the change of entry {change} after that of {previous}"));
                 }
             }
             drop(sender);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use gossip_check::judge::Diagnostics;
+use futures::TryFutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -19,13 +19,14 @@ use crate::load::gossipctl::{self, Settings};
 use crate::load::workload::Kind;
 use crate::load::{job, lock, pool};
 use crate::record::events::{Event, Events};
+use crate::record::finding::Finding;
 use crate::record::recorder::Recorder;
 use crate::run::spec::Spec;
 
 /// The background task. Dropping it kills the processes.
 pub(super) struct Programs {
     /// Returns the failures of `gossipctl` itself.
-    task: JoinSet<Result<Vec<String>>>,
+    task: JoinSet<Result<Vec<Finding>>>,
     over: watch::Sender<bool>,
     hosts: Arc<Hosts>,
     partitions: JoinSet<Infallible>,
@@ -68,10 +69,11 @@ impl Programs {
         };
         let over = watch::Sender::new(false);
         let mut task = JoinSet::new();
+        let to_findings = |panics: Vec<String>| panics.into_iter().map(Finding::other).collect();
         match spec.workload {
-            Kind::Lock => task.spawn(lock::run(settings, over.subscribe())),
+            Kind::Lock => task.spawn(lock::run(settings, over.subscribe()).map_ok(to_findings)),
             Kind::Rebalance => task.spawn(pool::run(settings, over.subscribe())),
-            _ => task.spawn(job::run(settings, over.subscribe())),
+            _ => task.spawn(job::run(settings, over.subscribe()).map_ok(to_findings)),
         };
         let mut partitions = JoinSet::new();
         partitions.spawn(partition(Arc::clone(&hosts), events.clone()));
@@ -85,10 +87,9 @@ impl Programs {
     }
 
     /// Lets the processes finish, and records their outcomes. The faults must have ended.
-    pub(super) async fn finish(mut self, diagnostics: &mut Diagnostics) -> Result<()> {
+    pub(super) async fn finish(mut self) -> Result<Vec<Finding>> {
         self.over.send_replace(true);
-        diagnostics.system.extend(self.task.join_next().await.context("the task is missing")???);
-        Ok(())
+        self.task.join_next().await.context("the task is missing")??
     }
 }
 

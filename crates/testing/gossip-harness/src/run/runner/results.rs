@@ -310,6 +310,7 @@ mod tests {
     use super::*;
     use crate::faults::schedule::Nemesis;
     use crate::load::workload::Kind;
+    use crate::record::finding::Finding;
 
     fn run(store: &std::path::Path) -> Run {
         Run::new(Spec {
@@ -350,6 +351,26 @@ mod tests {
             let stored = read_stored_run(&folder).unwrap();
             assert_eq!((stored.conditions.checkers[0].guarantee, stored.diagnostics.out_of_resources), expected);
         }
+    }
+
+    #[test]
+    fn a_finding_of_a_load_fails_the_row_of_its_guarantee_in_a_stored_run() {
+        let root = tempfile::tempdir().unwrap();
+        let run = run(root.path());
+        let folder = Folder::create(root.path(), "w-n").unwrap();
+        let mut store = Store::begin(&run, &folder, &Recorder::start(), UNIX_EPOCH);
+
+        let mut diagnostics = Diagnostics::default();
+        for finding in [Finding::of(Invariant::S1, "work outlived its lease".into()), Finding::other("S4: text".into())]
+        {
+            finding.report(&mut store.conditions.checkers, &mut diagnostics);
+        }
+        store.end(&run, &diagnostics, Times::new(1.0, UNIX_EPOCH));
+
+        let outcome = crate::run::runner::analyze(folder.path()).unwrap();
+        assert_eq!(outcome.result.violated, ["S1", "load", "node"]);
+        assert_eq!(outcome.result.failed_properties, ["fences"]);
+        assert!(outcome.report.contains("work outlived its lease"), "{}", outcome.report);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use gossip_check::judge::{Checker, Diagnostics};
+use gossip_check::judge::{Checker, Diagnostics, Validity};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -22,6 +22,7 @@ use crate::load::side_load::{self, SideLoad, restore};
 use crate::load::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
 use crate::record::coverage::Coverage;
 use crate::record::events::{Event, Events};
+use crate::record::finding::Finding;
 use crate::record::recorder::Recorder;
 use crate::run::nemesis::Nemesis;
 use crate::run::progress::Progress;
@@ -181,8 +182,10 @@ impl<'a> Stage<'a> {
         closing.final_reads(&mut closers[0]).await;
         if let Some(programs) = programs {
             progress.print("letting the gossipctl processes finish, and reading their outcomes");
-            let finished = programs.finish(&mut self.diagnostics).await;
-            self.diagnostics.harness.extend(finished.err().map(|error| format!("the gossipctl processes: {error:#}")));
+            match programs.finish().await {
+                Ok(findings) => self.report(findings),
+                Err(error) => self.diagnostics.harness.push(format!("the gossipctl processes: {error:#}")),
+            }
         }
         if let Some(scanning) = load.scanning(&mut self.diagnostics).await {
             progress.print("finishing the last scan and reading all reports");
@@ -190,9 +193,9 @@ impl<'a> Stage<'a> {
             self.diagnostics.system.extend(panics);
             self.diagnostics.harness.extend(problem);
         }
-        let serves = self.diagnostics.system.is_empty() && self.missed_deadlines.is_empty() && unended.is_none();
+        let serves = !self.has_failed() && unended.is_none();
         let (violations, errors) = side_load.finish(Some(closers[0].client()).filter(|_| serves)).await;
-        self.diagnostics.system.extend(violations);
+        self.report(violations);
         self.diagnostics.harness.extend(errors);
         if let Some(flood) = flood {
             flood.finish(serves, &mut self.diagnostics).await;
@@ -221,11 +224,23 @@ impl<'a> Stage<'a> {
         Ok(seconds)
     }
 
+    fn report(&mut self, findings: Vec<Finding>) {
+        for finding in findings {
+            finding.report(&mut self.checkers, &mut self.diagnostics);
+        }
+    }
+
+    fn has_failed(&self) -> bool {
+        !self.diagnostics.system.is_empty()
+            || !self.missed_deadlines.is_empty()
+            || self.checkers.iter().any(|checker| checker.validity == Validity::False)
+    }
+
     async fn restore(&mut self) {
         match restore::check(&self.cluster, &self.folder).await {
             Ok(violations) => {
                 self.events.add(Event::BackupRestored);
-                self.diagnostics.system.extend(violations);
+                self.report(violations);
             }
             Err(error) => {
                 let problem = format!("restoring a backup: {error:#}");

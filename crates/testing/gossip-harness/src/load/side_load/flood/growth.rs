@@ -38,7 +38,7 @@ impl Tenant {
         tenant.create(HELD).await?;
         tenant.until_decided(|op| client.register_shards(op, HELD, shards(HELD_SHARDS), true)).await?;
         if let Err(error) = tenant.grow().await {
-            self.violations.add(format!("on the way to a ceiling: {error:#}"));
+            self.violations.add_other(format!("on the way to a ceiling: {error:#}"));
         }
         Ok(Some(tenant))
     }
@@ -79,7 +79,7 @@ impl Tenant {
             self.until_decided(|op| client.complete_run(op, HELD)).await
         };
         if let Err(error) = steps.await {
-            self.violations.add(format!("an accepted run could not finish at its ceiling: {error}"));
+            self.violations.add_other(format!("an accepted run could not finish at its ceiling: {error}"));
         }
     }
 }
