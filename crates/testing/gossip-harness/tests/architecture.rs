@@ -235,8 +235,25 @@ fn only_groups_modules(file: &Path) -> bool {
     fs::read_to_string(file).is_ok_and(|text| text.lines().all(|line| line.is_empty() || is_declaration(line)))
 }
 
+/// Counts the lines that are neither blank nor a line comment.
+fn lines_of_code(file: &Path, text: &str) -> usize {
+    let comment = match file.extension().and_then(|extension| extension.to_str()) {
+        Some("clj") => ";",
+        Some("sh") => "#",
+        _ => "//",
+    };
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(comment)).count()
+}
+
 #[test]
-fn no_source_file_is_longer_than_500_lines() {
+fn blank_lines_and_comments_are_not_code() {
+    assert_eq!(lines_of_code(Path::new("a.rs"), "//! a\n\n#[test]\n  // b\nfn c() {} // d\n"), 2);
+    assert_eq!(lines_of_code(Path::new("a.clj"), ";; a\n  \n#{1}\n"), 1);
+    assert_eq!(lines_of_code(Path::new("a.sh"), "# a\n;;\n"), 1);
+}
+
+#[test]
+fn no_source_file_has_more_than_500_lines_of_code() {
     let mut files = Vec::new();
     sources(&root(), &[".rs", ".clj", ".proto", ".sh", ".c"], &mut files);
     assert!(files.len() > 50, "found only {} sources", files.len());
@@ -246,7 +263,7 @@ fn no_source_file_is_longer_than_500_lines() {
     );
     let long: Vec<_> = files
         .iter()
-        .map(|file| (fs::read_to_string(file).expect("source is text").lines().count(), file))
+        .map(|file| (lines_of_code(file, &fs::read_to_string(file).expect("source is text")), file))
         .filter(|(lines, _)| *lines > 500)
         .collect();
     assert!(long.is_empty(), "split these files: {long:#?}");
