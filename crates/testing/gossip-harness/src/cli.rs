@@ -36,11 +36,13 @@ pub const BAD_ARGUMENTS: u8 = 254;
 /// The exit code for a crash of the harness.
 pub const CRASH: u8 = 255;
 
+/// Clap wraps this text, so each line of an example must fit in 80 columns.
 const EXIT_CODES: &str = "Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments, 255 the harness crashed.
 
 Examples:
   gossip-verify test --workload lease-exclusivity --nemesis pause-random-node
-  gossip-verify test --workload full-lifecycle --nemesis combined --nodes 5 --time-limit 120 --test-seed 1774
+  gossip-verify test --workload full-lifecycle --nemesis combined --nodes 5 \\
+    --time-limit 120 --test-seed 1774
   gossip-verify test-all --time-limit 20 --jobs 2
   gossip-verify analyze store/latest
   gossip-verify check history.edn";

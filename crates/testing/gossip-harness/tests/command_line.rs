@@ -22,6 +22,17 @@ fn is_empty(folder: &Path) -> bool {
 }
 
 #[test]
+fn the_examples_in_the_help_can_be_pasted() {
+    let output = gossip_programs::command("gossip-verify").arg("--help").env("COLUMNS", "80").output();
+    let help = String::from_utf8(output.expect("gossip-verify runs").stdout).expect("text");
+    let (_, examples) = help.split_once("Examples:\n").expect("examples");
+
+    for command in examples.replace("\\\n", "").lines() {
+        assert!(command.starts_with("  gossip-verify "), "{examples}");
+    }
+}
+
+#[test]
 fn bad_arguments_exit_with_254_and_create_no_files() {
     let store = tempfile::tempdir().expect("a folder");
     for (arguments, word) in [
