@@ -170,12 +170,13 @@ impl Searcher {
 
     pub(crate) fn run(&self) -> Result<Searches> {
         let mut clusters = Runner::for_each_cluster()?;
-        // The folder itself holds the lock.
+        let built = process::command("tools/build-mutants").status().context("starting tools/build-mutants")?;
+        ensure!(built.success(), "the build with planted bugs failed");
+
+        // Only now, so that a failed build does not erase earlier results. The folder itself holds the lock.
         for entry in fs::read_dir(&self.out)? {
             process::remove(&entry?.path())?;
         }
-        let built = process::command("tools/build-mutants").status().context("starting tools/build-mutants")?;
-        ensure!(built.success(), "the build with planted bugs failed");
         stdout::text(format_args!("master seed {}\n{HEADER}", self.master_seed));
 
         let mut searches = Searches { planned: self.bugs.len(), mutants: Vec::new() };
