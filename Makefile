@@ -7,7 +7,7 @@ BIN   := target/release
 BUILD  = CARGO="$(CARGO)" tools/programs build release
 
 .DEFAULT_GOAL := help
-.PHONY: help build verify test test-all sim sim-client maelstrom fuzz jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
+.PHONY: help build verify test test-all sim sim-client maelstrom fuzz jepsen jepsen-doctor jepsen-mutants mutants nightly weekly signoff dist test-dist test-deploy bench check lint fix hooks
 
 help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -61,8 +61,11 @@ bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and cloj
 	$(BUILD) --bin gossip-bench --features peers
 	$(BIN)/gossip-bench $(ARGS)
 
-nightly: ## The long tests of every tier, from one printed master seed (ARGS= tiers and filters)
+nightly: ## Build the packages and run one night's tests, from one printed master seed (ARGS= parts, or --help)
 	tools/nightly $(ARGS)
+
+weekly: ## The long searches and the tests of the tests (ARGS= as for nightly)
+	tools/nightly --weekly $(ARGS)
 
 signoff: ## Before a release: make test-all and the long tests, with each seed and verdict in one document (VERSION=...)
 	tools/signoff "$(VERSION)" $(ARGS)

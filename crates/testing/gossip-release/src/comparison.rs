@@ -6,7 +6,7 @@ use crate::counts;
 use crate::environment::{self, Facts};
 use crate::results::Results;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::{Purpose, Tier};
 
 /// A figure has risen if it exceeds the earlier one by both amounts. Smaller changes occur between any two nights.
 struct Tolerance {
@@ -25,7 +25,7 @@ impl Tolerance {
 }
 
 /// The section of the summary.
-pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts) -> String {
+pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts, purpose: Purpose) -> String {
     let mut lines = Vec::new();
     for tier in Tier::ALL {
         let nights = Nights { tier, before: executed(tier, &earlier.rows), now: executed(tier, rows) };
@@ -38,8 +38,13 @@ pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts) -> String 
                 lines.extend(nights.longer_outage(counts::HEALTHY_OUTAGE_MS, "outage with a healthy majority"));
                 lines.extend(nights.longer_outage(counts::OUTAGE_MS, "outage"));
                 lines.extend(nights.now.iter().filter_map(|row| nights.higher_cost(row)));
-                lines.extend(longer_time(tier, &earlier.facts, facts));
-                lines.extend(nights.lost_coverage());
+
+                // Each night has other runs, so their time and coverage always differ.
+                let rotates = purpose == Purpose::Nightly && Tier::WITH_CLUSTER.contains(&tier);
+                if !rotates {
+                    lines.extend(longer_time(tier, &earlier.facts, facts));
+                    lines.extend(nights.lost_coverage());
+                }
             }
         }
     }

@@ -24,6 +24,8 @@ pub(crate) const SIZES: &str = "sizes";
 pub(crate) const PROGRAMS: &str = "programs";
 /// The key of an entry with the time at which an interrupted run continued.
 pub(crate) const RESUMED: &str = "resumed";
+/// The key of the entry with the number of a CI job's attempt, unless it is the first.
+pub(crate) const ATTEMPT: &str = "attempt";
 /// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
 
@@ -47,6 +49,9 @@ impl Facts {
         facts.add("Jepsen", jepsen_version().unwrap_or_else(|| "unknown".into()));
         facts.add("Maelstrom", maelstrom_digest().unwrap_or_else(|| "not found".into()));
         facts.add("system", system());
+        if let Some(attempt) = variable("GITHUB_RUN_ATTEMPT").filter(|attempt| attempt != "1") {
+            facts.add(ATTEMPT, attempt);
+        }
         Ok(facts)
     }
 

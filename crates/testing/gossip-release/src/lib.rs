@@ -26,14 +26,15 @@ use gossip_check::judge::Validity;
 use gossip_check::report::stderr;
 use gossip_harness::cli::{BAD_ARGUMENTS, CRASH};
 
-use crate::settings::{BadInput, Selection};
+use crate::settings::BadInput;
 
 /// Run the test tiers and aggregate their results.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-release", version = gossip_flags::version::text())]
 enum Cli {
-    /// Run the long tests of every tier
-    Nightly(Selection),
+    /// Run one night's tests, with seeds derived from one printed master seed
+    #[command(after_help = include_str!("nightly-help.txt"))]
+    Nightly(nightly::Args),
     /// Write the document that approves a release
     Signoff(signoff::Args),
     /// Check that the Jepsen tier catches every planted bug
@@ -45,7 +46,7 @@ enum Cli {
 
 fn run(cli: Cli) -> anyhow::Result<Validity> {
     match cli {
-        Cli::Nightly(selection) => nightly::command(selection),
+        Cli::Nightly(args) => nightly::command(args),
         Cli::Signoff(args) => signoff::command(args),
         Cli::JepsenMutants { names } => jepsen_mutants::command(&names),
     }

@@ -13,10 +13,21 @@ use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
 use crate::tiers::{self, Record};
 use crate::{process, programs};
 
-pub(crate) fn command(selection: Selection) -> Result<Validity> {
+/// The command line of `tools/nightly`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Use the longer weekly plan. --workload, --nemesis and --full-matrix imply this
+    #[arg(long)]
+    weekly: bool,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+pub(crate) fn command(Args { weekly, selection }: Args) -> Result<Validity> {
+    let purpose = if weekly || selection.chooses_pairs() { Purpose::Weekly } else { Purpose::Nightly };
     let timestamp = environment::now().replace(['-', ':'], "");
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
-    let settings = Settings::read(selection, PathBuf::from(out), Purpose::Nightly)?;
+    let settings = Settings::read(selection, PathBuf::from(out), purpose)?;
     let previous = read_previous(&settings.selection)?;
     let _lock = results::lock(&settings.out)?;
     let status = run(Record::create(&settings)?, previous)?;
@@ -39,12 +50,10 @@ pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<V
     let Settings { master_seed, selection, out, .. } = record.settings;
     let mut tiers = selection.tiers.clone();
     if tiers.is_empty() {
-        tiers.extend(Tier::ALL.into_iter().filter(|tier| *tier != Tier::Test));
+        tiers.extend(record.settings.purpose.tiers());
     }
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
-    if tiers.iter().any(|tier| Tier::WITH_CLUSTER.contains(tier)) {
-        programs::prepare(&record.settings.programs)?;
-    }
+    programs::prepare(&tiers, &record.settings.programs)?;
     // Only now, so that a refused archive does not erase earlier results.
     record.save()?;
     process::catch_signals()?;

@@ -36,6 +36,9 @@ const FAULT_POINT_SECONDS: u64 = 90;
 /// The newest cluster level that refuses some RPCs with `LEVEL_TOO_LOW`. An upgrade starts above it.
 const HELD_LEVEL: u32 = 2;
 
+/// The number of consecutive nights that share the runs of a sign-off.
+pub(crate) const ROTATION_NIGHTS: u64 = 7;
+
 /// The most workloads that a nemesis meets by rotation.
 const ROTATING_WORKLOADS: usize = 2;
 
@@ -152,6 +155,10 @@ pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
         runs.push(Run::new("job-with-failures", "power-loss", *time_limit));
     }
     runs.extend(pairs(tier, &suite(tier)?, settings));
+    if settings.purpose == Purpose::Nightly {
+        runs = share_of_night(runs, settings.master_seed.parse()?);
+    }
+
     // A run above may also be among the pairs.
     let mut keys = HashSet::new();
     runs.retain(|run| is_selected(run, selection) && keys.insert(run.key()));
@@ -163,12 +170,24 @@ pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
     Ok(runs)
 }
 
+/// The acceptance runs, and every seventh of the others. A required pair has the same position under every seed, so
+/// seeds with all seven remainders cover those pairs.
+fn share_of_night(runs: Vec<Run>, master_seed: u64) -> Vec<Run> {
+    let (mut share, mut others): (Vec<Run>, Vec<Run>) = runs.into_iter().partition(Run::is_acceptance);
+    // An upgrade would need another build, that of the last release.
+    others.retain(|run| !run.is_upgrade());
+
+    let first = master_seed % ROTATION_NIGHTS;
+    share.extend(others.into_iter().skip(first as usize).step_by(ROTATION_NIGHTS as usize));
+    share
+}
+
 fn is_selected(run: &Run, selection: &Selection) -> bool {
     let allows = |names: &[String], name: &String| names.is_empty() || names.contains(name);
     allows(&selection.workload, &run.workload) && allows(&selection.nemesis, &run.nemesis)
 }
 
-/// The nemeses under which a nightly runs every workload, each with its number of nodes.
+/// The nemeses under which the weekly plan runs every workload, each with its number of nodes.
 pub(crate) fn main_nemeses(tier: Tier) -> &'static [(Nemesis, usize)] {
     match tier {
         Tier::Jepsen => &[
@@ -191,17 +210,17 @@ pub(crate) fn is_required(workload: &str, main: Nemesis) -> bool {
 /// The workloads under the main nemeses, and each other nemesis with workloads that the master seed selects. Every
 /// second run has the shipped settings, and the master seed selects which.
 ///
-/// The runs are ordered by nemesis, so that a part has the same nemeses every night.
+/// The runs are ordered by nemesis, so that each night's share has every main nemesis.
 fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
     let mut shuffled: Vec<&String> = suite.workloads.iter().collect();
     shuffled.sort_by_cached_key(|workload| seed_for(&settings.master_seed, ["rotation", tier.name(), workload]));
     let rotating = match (tier, settings.purpose) {
         _ if settings.selection.has_all_pairs() => shuffled.len(),
-        (Tier::Jepsen, Purpose::Signoff) => 1,
+        (Tier::Jepsen, Purpose::Nightly | Purpose::Signoff) => 1,
         _ => ROTATING_WORKLOADS,
     };
     let mut runs = Vec::new();
-    let is_reduced = settings.purpose == Purpose::Signoff && !settings.selection.has_all_pairs();
+    let is_reduced = settings.purpose != Purpose::Weekly && !settings.selection.has_all_pairs();
     let offset = seed_for(&settings.master_seed, ["settings"]) as usize;
     for (nemesis, first) in suite.nemeses.iter().zip(offset..) {
         let run = |(workload, number): (&String, usize)| Run {
@@ -224,7 +243,7 @@ fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
     runs
 }
 
-/// The three Jepsen runs with which a sign-off begins, at the length that it requires.
+/// The three Jepsen runs with which a night and a sign-off begin, at the length that a sign-off requires.
 pub(crate) fn acceptance_runs() -> [Run; 3] {
     let run = |workload, nemesis, nodes, seconds, concurrency| Run {
         nodes,
@@ -239,12 +258,12 @@ pub(crate) fn acceptance_runs() -> [Run; 3] {
     ]
 }
 
-/// The acceptance runs, of which the longest lasts `limit` seconds, and the nightly's endurance run.
+/// The acceptance runs, of which the longest lasts `limit` seconds, and the weekly endurance run.
 fn long_runs(limit: u64, settings: &Settings) -> Vec<Run> {
     let [longest, others @ ..] = acceptance_runs();
     let mut runs = vec![Run { seconds: limit, ..longest }];
     runs.extend(others.map(|run| Run { seconds: run.seconds.min(limit), ..run }));
-    if settings.purpose == Purpose::Nightly {
+    if settings.purpose == Purpose::Weekly {
         runs.push(Run { nodes: 5, ..Run::new("full-lifecycle", "combined", settings.endurance_limit) });
     }
     runs

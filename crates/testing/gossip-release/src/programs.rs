@@ -5,11 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use gossip_check::report::stdout;
 use sha2::{Digest, Sha256};
 
 use crate::environment::{self, Checkout};
 use crate::process;
-use crate::settings::Programs;
+use crate::settings::{Programs, Tier};
 
 /// The folder of the programs of `make build`.
 pub(crate) const BUILT: &str = "target/release";
@@ -20,19 +21,34 @@ pub(crate) const BEFORE_DIGEST: &str = ", SHA-256 ";
 
 const NAMES: [&str; 3] = ["gossip-worker", "gossipctl", "gossip-scan"];
 
+/// Provides the programs for those of the tiers that run real nodes.
+pub(crate) fn prepare(tiers: &[Tier], programs: &Programs) -> Result<()> {
+    let has_cluster = tiers.iter().any(|tier| Tier::WITH_CLUSTER.contains(tier));
+    if has_cluster {
+        prepare_archive(programs)?;
+        stdout::line(format_args!("testing the programs in {}", folder(programs)));
+    }
+
+    // Even with an archive, Jepsen plans and checks with the checkout's build.
+    if has_cluster || tiers.contains(&Tier::JepsenMutants) {
+        build("gossip-verify")?;
+    }
+    Ok(())
+}
+
 /// Unpacks the archive, if there is one. That of `make dist` is built, unless it exists for this commit.
-pub(crate) fn prepare(programs: &Programs) -> Result<()> {
+fn prepare_archive(programs: &Programs) -> Result<()> {
     let Some(archive) = archive(programs) else { return Ok(()) };
     let unpacked = unpack(&archive);
     if unpacked.is_ok() || *programs != Programs::Dist {
         return unpacked;
     }
     let built = process::command("tools/dist").args(["--no-image", ARCH]).status().context("starting tools/dist")?;
-    ensure!(built.success(), "tools/dist failed");
+    ensure!(built.success(), "tools/dist failed. To test {BUILT} instead, set NIGHTLY_ARCHIVE to an empty value");
     unpack(&archive)
 }
 
-/// Builds a program that only some tiers run.
+/// Builds this program, and those that a cluster needs.
 pub(crate) fn build(name: &str) -> Result<()> {
     let built = process::command("tools/programs").args(["build", "release", "--bin", name]).status();
     ensure!(built.context("starting tools/programs")?.success(), "{name} was not built");

@@ -1,6 +1,7 @@
 //! The results table: `rows.tsv`, and the Markdown tables generated from it.
 
 use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use gossip_check::judge::Validity;
@@ -88,6 +89,8 @@ pub(crate) struct Row {
     pub(crate) substitutes: Vec<String>,
     /// The command that repeats the run.
     pub(crate) command: String,
+    /// The run's own folder. It is not stored in [`FILE`].
+    pub(crate) folder: Option<PathBuf>,
 }
 
 impl Row {
@@ -105,6 +108,7 @@ impl Row {
             note: note.into(),
             substitutes: Vec::new(),
             command: String::new(),
+            folder: None,
         }
     }
 
@@ -176,6 +180,12 @@ impl Row {
         format!("{verdict}: {}{what}{nemesis}{note}", self.tier.name())
     }
 
+    /// Like [`Row::describe`], with what is needed to investigate it. `out` is the folder of all results.
+    pub(crate) fn describe_with_next_step(&self, out: &Path) -> String {
+        let folder = self.folder.as_deref().filter(|folder| folder.exists()).unwrap_or(out);
+        format!("{}\n  - folder: `{}`\n  - repeat it: `{}`", self.describe(), folder.display(), self.command)
+    }
+
     /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
     pub(crate) fn cells(&self) -> [String; 9] {
         let seconds = self.seconds.map(|seconds| seconds.to_string()).unwrap_or_default();
@@ -223,8 +233,8 @@ pub(crate) fn list(title: &str, lines: &[String]) -> String {
 }
 
 /// The lists of the rows that did not pass, and of those that passed only after several attempts.
-pub(crate) fn problems(rows: &[Row]) -> String {
-    let not_valid: Vec<String> = rows.iter().filter(|row| row.is_problem()).map(Row::describe).collect();
+pub(crate) fn problems(rows: &[Row], describe: impl Fn(&Row) -> String) -> String {
+    let not_valid: Vec<String> = rows.iter().filter(|row| row.is_problem()).map(describe).collect();
     let passed = rows.iter().filter(|row| !row.is_problem());
     let repeated: Vec<String> = passed.filter(|row| row.repeats() > 0).map(Row::describe).collect();
     list("Not valid", &not_valid) + &list("Repeated", &repeated)

@@ -1,11 +1,14 @@
 //! What to run and for how long: the command line and the environment variables of `tools/nightly`.
 
 use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use gossip_harness::rng::fresh_seed;
 use gossip_harness::schedule::Nemesis;
 
+use crate::environment::Checkout;
+use crate::plan::ROTATION_NIGHTS;
 use crate::suite::Suite;
 
 /// An argument, an environment variable or a folder that cannot be used. The exit code is 254.
@@ -50,11 +53,6 @@ impl Tier {
         Tier::Fuzz,
     ];
 
-    /// The tiers that a sign-off requires. The others are used only in the nightly run.
-    pub(crate) fn of_signoff() -> impl Iterator<Item = Tier> {
-        Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak | Tier::Fuzz | Tier::Cost))
-    }
-
     pub(crate) fn name(self) -> &'static str {
         match self {
             Tier::Test => "test",
@@ -95,7 +93,7 @@ impl Slice {
     }
 }
 
-/// The command line of `tools/nightly`.
+/// The options that `tools/nightly` and `tools/signoff` share.
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_override_self = true)]
 pub(crate) struct Selection {
@@ -111,6 +109,9 @@ pub(crate) struct Selection {
     /// Only the K-th of N parts of the tier jepsen
     #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Slice::parse)]
     pub(crate) part: Slice,
+    /// Make the result unknown if anything is skipped. Naming a part also does that
+    #[arg(long)]
+    pub(crate) strict: bool,
     /// Start nothing more after the first failure
     #[arg(long)]
     pub(crate) fail_fast: bool,
@@ -123,6 +124,11 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
+    /// Whether an option chooses the pairs, instead of a night's rotation.
+    pub(crate) fn chooses_pairs(&self) -> bool {
+        self.full_matrix || !self.workload.is_empty() || !self.nemesis.is_empty()
+    }
+
     /// Whether the plan has every pair. A pair that is named in full runs even if the master seed does not select it.
     pub(crate) fn has_all_pairs(&self) -> bool {
         self.full_matrix || (!self.workload.is_empty() && !self.nemesis.is_empty())
@@ -145,11 +151,27 @@ pub(crate) fn one_of(kind: &str, name: &str, valid: &[String]) -> Result<String,
     found.ok_or_else(|| format!("no {kind} is named {name}; valid: {}", valid.join(" ")))
 }
 
-/// A nightly run searches for new failures. A sign-off reaches the required coverage in as little time as possible.
+/// Selects the default tiers and sizes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Purpose {
+    /// Tests the packages with new seeds, and a rotating share of the sign-off's runs.
     Nightly,
+    /// Adds the long searches, and the tests of the tests.
+    Weekly,
+    /// Reaches the required coverage in as little time as possible.
     Signoff,
+}
+
+impl Purpose {
+    /// The tiers that run if none is named. A sign-off requires all of its own.
+    pub(crate) fn tiers(self) -> impl Iterator<Item = Tier> {
+        Tier::ALL.into_iter().filter(move |tier| match tier {
+            Tier::Jepsen | Tier::Local | Tier::Simulation | Tier::JepsenMutants | Tier::Maelstrom => true,
+            Tier::Mutants | Tier::Compatibility => self != Purpose::Nightly,
+            Tier::Cost | Tier::CargoMutants | Tier::Soak | Tier::Fuzz => self == Purpose::Weekly,
+            Tier::Test => self == Purpose::Signoff,
+        })
+    }
 }
 
 /// The origin of the programs that the tiers `local` and `jepsen` test.
@@ -160,6 +182,18 @@ pub(crate) enum Programs {
     /// `make dist`.
     Dist,
     Archive(PathBuf),
+}
+
+impl Programs {
+    fn from_environment(purpose: Purpose) -> Result<Programs> {
+        Ok(match std::env::var_os("NIGHTLY_ARCHIVE") {
+            // An archive is identified by its commit, so it cannot stand for uncommitted changes.
+            None if purpose == Purpose::Nightly && !Checkout::read()?.has_changes => Programs::Dist,
+            Some(name) if name == "dist" => Programs::Dist,
+            Some(path) if !path.is_empty() => Programs::Archive(path.into()),
+            _ => Programs::Built,
+        })
+    }
 }
 
 /// Everything that determines one nightly run.
@@ -181,7 +215,7 @@ pub(crate) struct Settings {
     pub(crate) combined_limit: u64,
     /// Seconds of load in the longest acceptance run. `None` skips those runs and the endurance run.
     pub(crate) long_limit: Option<u64>,
-    /// Seconds of load in the nightly's endurance run.
+    /// Seconds of load in the weekly endurance run.
     pub(crate) endurance_limit: u64,
     /// Concurrent runs of the tiers local and mutants.
     pub(crate) jobs: u64,
@@ -191,28 +225,31 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn read(selection: Selection, out: PathBuf, purpose: Purpose) -> Result<Settings> {
-        let is_signoff = purpose == Purpose::Signoff;
-        let master_seed = seed("NIGHTLY_SEED");
+        let master_seed = variable("NIGHTLY_SEED").unwrap_or_else(|| seed_of_day(SystemTime::now()).to_string());
         ensure!(
             master_seed.len() <= 18 && master_seed.bytes().all(|byte| byte.is_ascii_digit()),
             BadInput(format!("NIGHTLY_SEED={master_seed}: must be a whole number"))
         );
-        let long_limit = number("NIGHTLY_LONG_LIMIT", if is_signoff { 300 } else { 120 })?;
+
+        let is_weekly = purpose == Purpose::Weekly;
+        let simulation_seconds = match purpose {
+            Purpose::Nightly => 450,
+            Purpose::Weekly => 3600,
+            Purpose::Signoff => 240,
+        };
+        let long_limit = number("NIGHTLY_LONG_LIMIT", if is_weekly { 120 } else { 300 })?;
         let no_long_runs = std::env::var_os("NIGHTLY_LONG_LIMIT").is_some_and(|value| value.is_empty());
+
         Ok(Settings {
             purpose,
             selection,
-            programs: match variable("NIGHTLY_ARCHIVE").as_deref() {
-                None => Programs::Built,
-                Some("dist") => Programs::Dist,
-                Some(path) => Programs::Archive(path.into()),
-            },
+            programs: Programs::from_environment(purpose)?,
             master_seed,
-            simulation_seconds: number("NIGHTLY_SIM_SECONDS", if is_signoff { 240 } else { 3600 })?,
+            simulation_seconds: number("NIGHTLY_SIM_SECONDS", simulation_seconds)?,
             simulation_jobs: number("NIGHTLY_SIM_JOBS", processors())?,
             time_limit: number("NIGHTLY_TIME_LIMIT", 30)?,
-            single_fault_limit: number("NIGHTLY_TIME_LIMIT", if is_signoff { 35 } else { 30 })?,
-            combined_limit: number("NIGHTLY_TIME_LIMIT", if is_signoff { 110 } else { 30 })?,
+            single_fault_limit: number("NIGHTLY_TIME_LIMIT", if is_weekly { 30 } else { 35 })?,
+            combined_limit: number("NIGHTLY_TIME_LIMIT", if is_weekly { 30 } else { 110 })?,
             long_limit: (!no_long_runs).then_some(long_limit),
             endurance_limit: number("NIGHTLY_ENDURANCE_LIMIT", 1800)?,
             jobs: number("NIGHTLY_JOBS", default_jobs())?,
@@ -232,8 +269,12 @@ impl Settings {
 
     /// The command that repeats a whole tier.
     pub(crate) fn command_of(&self, tier: Tier) -> String {
-        // A finished sign-off does not run again, so each repeat needs a new version.
-        let target = if self.purpose == Purpose::Signoff { "signoff VERSION=repeat-$(date +%s)" } else { "nightly" };
+        let target = match self.purpose {
+            Purpose::Nightly => "nightly",
+            Purpose::Weekly => "weekly",
+            // A finished sign-off does not run again, so each repeat needs a new version.
+            Purpose::Signoff => "signoff VERSION=repeat-$(date +%s)",
+        };
         format!("NIGHTLY_SEED={} make {target} ARGS={}", self.master_seed, tier.name())
     }
 }
@@ -257,11 +298,29 @@ pub(crate) fn seed(name: &str) -> String {
     variable(name).unwrap_or_else(|| fresh_seed().to_string())
 }
 
+/// A random master seed whose remainder is the day's place in the rotation. So the plan depends on the seed alone.
+fn seed_of_day(now: SystemTime) -> u64 {
+    let day = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / (24 * 60 * 60);
+    fresh_seed().next_multiple_of(ROTATION_NIGHTS) + day % ROTATION_NIGHTS
+}
+
 /// A positive number from the environment.
 pub(crate) fn number(name: &str, default: u64) -> Result<u64> {
     let Some(text) = variable(name) else { return Ok(default) };
     match text.parse() {
         Ok(number @ 1..=999_999_999) => Ok(number),
         _ => Err(BadInput(format!("{name}={text}: must be a whole number from 1 to 999999999")).into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_day_takes_the_next_place_in_the_rotation() {
+        let times = ["2026-12-30T23:59:59Z", "2026-12-31T00:00:00Z", "2026-12-31T23:59:59Z", "2027-01-01T02:17:00Z"];
+        let seeds = times.map(|time| seed_of_day(humantime::parse_rfc3339(time).unwrap()));
+        assert_eq!(seeds.map(|seed| seed % ROTATION_NIGHTS), [6, 0, 0, 1]);
     }
 }

@@ -110,6 +110,9 @@ impl Document<'_> {
     fn overview(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
         writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
+        for attempt in self.facts.values(environment::ATTEMPT) {
+            writeln!(f, "| attempt | **{attempt}; read the earlier attempts, because this one clears no failure** |")?;
+        }
         writeln!(f, "| version of the programs | {} |", self.program_version())?;
         for name in [environment::COMMIT, environment::PROGRAMS, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
@@ -176,8 +179,13 @@ impl Document<'_> {
 
     fn environment(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n## Environment\n\n| | |\n|---|---|")?;
-        let shown_above =
-            [environment::COMMIT, environment::PROGRAMS, environment::MASTER_SEED, environment::SECONDS_OF];
+        let shown_above = [
+            environment::COMMIT,
+            environment::PROGRAMS,
+            environment::MASTER_SEED,
+            environment::ATTEMPT,
+            environment::SECONDS_OF,
+        ];
         for name in rows::distinct(self.facts.0.iter().map(|(name, _)| name.as_str())) {
             if !shown_above.iter().any(|shown| name.starts_with(shown)) {
                 writeln!(f, "| {name} | {} |", self.fact(name))?;
@@ -199,7 +207,7 @@ fn names(items: &[impl Borrow<str>]) -> String {
 impl fmt::Display for Document<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.overview(f)?;
-        f.write_str(&rows::problems(self.rows))?;
+        f.write_str(&rows::problems(self.rows, Row::describe))?;
         f.write_str(&rows::list("Not run, so the result is at best unknown", self.gaps))?;
         self.guarantees(f)?;
         self.faults(f)?;

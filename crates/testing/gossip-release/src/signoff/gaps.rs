@@ -12,7 +12,7 @@ use crate::environment::{self, Facts};
 use crate::plan::{self, Run};
 use crate::programs;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::{Purpose, Tier};
 use crate::suite::Suite;
 
 /// Returns one message for each missing test.
@@ -21,7 +21,7 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
     if !matches!(facts.values(environment::PROGRAMS)[..], [origin] if origin != programs::BUILT) {
         gaps.push("the tiers local and jepsen did not test one archive from `make dist`".into());
     }
-    for tier in Tier::of_signoff() {
+    for tier in Purpose::Signoff.tiers() {
         let mut add = |text: String| gaps.push(format!("tier {}: {text}", tier.name()));
         let of_tier = rows.iter().filter(|row| row.tier == tier);
         let (skipped, ran): (Vec<&Row>, Vec<&Row>) = of_tier.partition(|row| row.verdict == Verdict::Skipped);

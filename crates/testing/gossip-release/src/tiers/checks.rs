@@ -41,7 +41,7 @@ pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
     let mut command = process::command("tools/test");
     command.args(["--all", "--result-file"]).arg(&file);
     let repeat = match record.settings.purpose {
-        Purpose::Nightly => {
+        Purpose::Nightly | Purpose::Weekly => {
             // The simulator must also find each planted bug without its stored seed.
             command.env("SEARCH_SEEDS", "1");
             "SEARCH_SEEDS=1 make test-all"

@@ -37,11 +37,13 @@ fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run, is_r
         options.extend(["--bin".into(), format!("{ROOT}{}/gossip-worker", programs::folder(&settings.programs))]);
     }
     let start = if is_resumed { Runner::resume } else { Runner::run };
-    let outcome = start(runner, out, &key.join("-"), run.seconds, &options);
+    let name = key.join("-");
+    let outcome = start(runner, out, &name, run.seconds, &options);
     let note = rows::note(&outcome.earlier, outcome.notes);
     let row = Row {
         seed: seed.to_string(),
         command: format!("{PROGRAM} test {}", options.join(" ")),
+        folder: Some(out.join(name)),
         ..Row::new(Tier::Jepsen, &run.workload, Verdict::Test(outcome.status), note)
     };
     row.with_result(outcome.result.as_ref())

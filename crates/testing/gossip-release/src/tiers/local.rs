@@ -1,5 +1,7 @@
 //! The tier `local`: the planned runs, on processes of this machine.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use gossip_check::judge::Validity;
 use gossip_harness::result::RunResult;
@@ -25,6 +27,8 @@ struct SummaryRun {
     verdict: Validity,
     why: String,
     reproduction: String,
+    /// The run's folder.
+    results: Option<PathBuf>,
     /// Missing if the harness could not complete the run.
     result: Option<RunResult>,
 }
@@ -82,6 +86,7 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
         && mismatch.is_none()
         && ended.result.as_ref().is_some_and(|result| result.retryable);
     let note = rows::note(&[], [ended.why].into_iter().chain(mismatch));
-    let row = Row { seed: ended.seed.to_string(), command: ended.reproduction, ..row(status, note) };
+    let row =
+        Row { seed: ended.seed.to_string(), command: ended.reproduction, folder: ended.results, ..row(status, note) };
     Ok(Attempt { row: row.with_result(ended.result.as_ref()), is_repeatable })
 }

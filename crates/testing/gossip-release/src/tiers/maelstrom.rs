@@ -57,6 +57,7 @@ fn row(store: &Path, Run { name, exit }: &Run) -> Row {
     let exit = Exit(Some(*exit));
     let row = |status: Validity, note: String| Row {
         command: format!("make maelstrom ARGS={name}"),
+        folder: Some(store.join(name)),
         ..Row::new(Tier::Maelstrom, name, Verdict::Test(status.max(exit.status())), note)
     };
     let Ok(mut report) = process::read_result::<Report>(&store.join(name).join("result.json")) else {

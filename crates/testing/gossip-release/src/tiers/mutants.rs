@@ -11,6 +11,9 @@ use crate::{counts, process};
 
 const LOCAL_OPTIONS: [&str; 4] = ["--time-limit", "15", "--tries", "6"];
 
+/// The bug that proves that a night can fail.
+const NIGHTLY_BUG: &str = "fences:fence-unchecked";
+
 pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
     let file = record.new_path("mutants.json")?;
     let mut command = process::command("tools/mutants");
@@ -22,20 +25,23 @@ pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
 }
 
 pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
+    let known_seed = settings::variable("JEPSEN_MUTANT_SEED").unwrap_or_else(|| KNOWN_SEED.into());
     let (master_seed, names) = match record.settings.purpose {
-        Purpose::Nightly => (record.settings.master_seed.clone(), Vec::new()),
+        Purpose::Nightly => (known_seed, vec![NIGHTLY_BUG.to_owned()]),
+        Purpose::Weekly => (record.settings.master_seed.clone(), Vec::new()),
         // The local tier plants all other bugs, in a fraction of the time.
-        Purpose::Signoff => {
-            let seed = settings::variable("JEPSEN_MUTANT_SEED").unwrap_or_else(|| KNOWN_SEED.into());
-            (seed, vec![PROPERTIES.to_owned()])
-        }
+        Purpose::Signoff => (known_seed, vec![PROPERTIES.to_owned()]),
     };
     let searcher = Searcher::new(master_seed.clone(), &names)?;
     let searches = searcher.run()?;
+
+    let folder = record.settings.out.join("jepsen-mutants");
     let repeat = format!("JEPSEN_MUTANT_SEED={master_seed} tools/jepsen-mutants");
-    rows(Tier::JepsenMutants, &searches, &repeat).into_iter().try_for_each(|row| record.add(row))?;
+    for row in rows(Tier::JepsenMutants, &searches, &repeat) {
+        record.add(Row { folder: Some(folder.clone()), ..row })?;
+    }
     process::write(&record.new_path("jepsen-mutants.log")?, &searches.table())?;
-    process::copy_folder(&searcher.out, &record.new_path("jepsen-mutants")?)
+    process::copy_folder(&searcher.out, &folder)
 }
 
 /// Converts search results to rows. `repeat`, followed by a bug's name, is the command that repeats the search for that

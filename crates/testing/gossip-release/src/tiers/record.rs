@@ -189,17 +189,17 @@ impl<'a> Record<'a> {
 
     pub(crate) fn finish(&mut self, previous: Option<&Results>) -> Result<()> {
         if let Some(previous) = previous {
-            self.comparison = comparison::section(previous, &self.rows, &self.facts);
+            self.comparison = comparison::section(previous, &self.rows, &self.facts, self.settings.purpose);
         }
         self.finished = true;
         self.save()
     }
 
-    /// The worst verdict. It is never a pass until the run has finished, or if an explicitly selected tier skipped anything.
+    /// The worst verdict. It is never a pass until the run has finished, or if a strict run skipped anything.
     pub(crate) fn status(&self) -> Validity {
-        let named = !self.settings.selection.tiers.is_empty();
+        let is_strict = self.settings.selection.strict || !self.settings.selection.tiers.is_empty();
         let skipped = self.rows.iter().any(|row| row.verdict == Verdict::Skipped);
-        let best = if !self.finished || (named && skipped) { Validity::Unknown } else { Validity::True };
+        let best = if !self.finished || (is_strict && skipped) { Validity::Unknown } else { Validity::True };
         rows::worst(&self.rows).max(best)
     }
 
@@ -207,7 +207,22 @@ impl<'a> Record<'a> {
         let result = Verdict::Test(self.status()).word();
         let seed = &self.settings.master_seed;
         let heading = format!("# Nightly, master seed {seed}\n\nResult: **{result}**\n");
-        heading + &self.comparison + &rows::problems(&self.rows) + &rows::sections(&self.rows)
+        let problems = rows::problems(&self.rows, |row| row.describe_with_next_step(&self.settings.out));
+        let skipped = self.rows.iter().filter(|row| row.verdict == Verdict::Skipped);
+        let skipped: Vec<String> = skipped.map(Row::describe).collect();
+
+        heading + &problems + &rows::list("Skipped", &skipped) + &self.comparison + &rows::sections(&self.rows)
+    }
+
+    /// A line for each folder that has only runs that passed. `tools/ci artifact` leaves those out.
+    fn passed_folders(&self) -> Result<String> {
+        let out = self.settings.out.canonicalize()?;
+        let has_problem = |folder| self.rows.iter().any(|row| row.is_problem() && row.folder.as_ref() == Some(folder));
+
+        let folders = rows::distinct(self.rows.iter().filter_map(|row| row.folder.as_ref()));
+        let passed =
+            folders.into_iter().filter(|folder| !has_problem(*folder)).flat_map(|folder| folder.canonicalize());
+        Ok(passed.filter_map(|folder| Some(format!("./{}\n", folder.strip_prefix(&out).ok()?.display()))).collect())
     }
 
     pub(crate) fn save(&mut self) -> Result<()> {
@@ -219,6 +234,7 @@ impl<'a> Record<'a> {
         let steps: String = self.steps.iter().map(|(count, name)| format!("{count}\t{name}\n")).collect();
         process::write(&out.join(STEPS_FILE), &steps)?;
         process::write(&out.join(environment::FILE), &self.facts.to_tsv())?;
+        process::write(&out.join("passed-folders.txt"), &self.passed_folders()?)?;
         process::write(&out.join("summary.md"), &self.summary())
     }
 }

@@ -65,6 +65,7 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
         command: format!("make sim-client ARGS='{}'", options.join(" ")),
+        folder: Some(record.settings.out.join(plan::CLIENT_SIMULATION)),
         seed,
         seconds: Some(started.elapsed().as_secs()),
         ..Row::new(Tier::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)

@@ -12,7 +12,7 @@ fn a_night_keeps_its_exit_code_and_is_compared_with_the_last() {
     }
     assert_line(&checkout.read("summary"), "- new failure: INVALID: jepsen, lock: none *");
     checkout.expect(254, "GITHUB_STEP_SUMMARY=refused tools/ci nightly no-such-tier");
-    checkout.expect(0, "test ! -s refused");
+    assert!(checkout.read("refused").starts_with("The tests have no results (exit 254)."));
 }
 
 #[test]
@@ -42,4 +42,33 @@ fn only_the_archive_of_a_valid_sign_off_is_published() {
     checkout.commit();
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another commit");
     assert_eq!(checkout.read("published").lines().count(), 1);
+}
+
+#[test]
+fn a_failed_run_comes_first_in_the_summary_and_only_its_folder_is_uploaded() {
+    let checkout = checkout();
+    prepare(&checkout, "lock.none.", &[violation(&["S1"])]);
+    checkout.expect(1, "tools/ci nightly jepsen --workload lock --nemesis none,combined");
+    let start = checkout.expect(0, "head out/summary.md");
+    assert_line(&start, "- INVALID: jepsen, lock: none (violated: S1)");
+    assert_line(&start, "  - folder: `out/jepsen/lock-none-3-30`");
+    assert_line(&start, "  - repeat it: `jepsen/gossip-rs/bin/run test --workload lock --nemesis none *`");
+
+    let uploaded = checkout.expect(0, "tools/ci artifact && ls target/upload/jepsen");
+    assert_eq!(uploaded, "lock-combined-5-30.log\nlock-none-3-30\nlock-none-3-30.log\n");
+}
+
+#[test]
+fn a_later_attempt_of_a_sign_off_has_the_same_seed_and_says_so() {
+    let checkout = checkout();
+    let attempt = |number: u32| {
+        let setup = "rm -rf target/signoff; sed -i 's/\"$@\"$/& compatibility/' tools/signoff";
+        checkout.expect(2, &format!("{setup}; NIGHTLY_SEED= GITHUB_RUN_ATTEMPT={number} tools/ci signoff v1"));
+        checkout.expect(0, "grep -E '^. (attempt|master seed)' signoff-1.md")
+    };
+    let first = attempt(1);
+    assert_line(attempt(2).strip_suffix(&first).expect("the same seed"), "| attempt | **2; *");
+
+    checkout.commit();
+    assert_ne!(attempt(1), first);
 }

@@ -163,7 +163,7 @@ fn a_nightly_that_is_killed_does_not_leave_a_valid_summary() {
 #[ignore = "slow"]
 fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     let checkout = checkout();
-    checkout.expect(0, "tools/nightly jepsen");
+    checkout.expect(0, "tools/nightly --weekly jepsen");
     checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 120 *");
     checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 1800 *");
     checkout.assert_row("jepsen|*|partition-ring|5|* --nodes 5 *");
@@ -172,7 +172,7 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     let mut whole = checkout.rows_in("out");
     let mut parts = Vec::new();
     for part in 1..=3 {
-        checkout.expect(0, &format!("tools/nightly jepsen --part {part}/3"));
+        checkout.expect(0, &format!("tools/nightly --weekly jepsen --part {part}/3"));
         parts.extend(checkout.rows_in("out"));
     }
     whole.sort();
@@ -187,7 +187,7 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
 fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs() {
     let checkout = checkout();
     let (workloads, nemeses) = (Kind::ALL.len(), Nemesis::matrix().count());
-    checkout.expect(0, "NIGHTLY_LONG_LIMIT= tools/nightly jepsen");
+    checkout.expect(0, "NIGHTLY_LONG_LIMIT= tools/nightly --weekly jepsen");
     for nemesis in ["partition-random-halves --nodes 5", "partition-random-node --nodes 5", "combined --nodes 5"] {
         assert_eq!(calls(&checkout, nemesis), workloads, "{nemesis}");
     }
@@ -326,13 +326,14 @@ fn a_bug_is_unproven_without_a_passing_control_or_without_a_verdict() {
 #[test]
 fn nightly_fails_for_a_missed_bug_and_is_unknown_without_a_build() {
     let checkout = checkout();
-    checkout.expect(1, "JEPSEN_MUTANT_TRIES=1 tools/nightly jepsen-mutants");
+    checkout.expect(1, "JEPSEN_MUTANT_TRIES=1 tools/nightly --weekly jepsen-mutants");
     checkout.assert_row("jepsen-mutants|stale-read|*|MISSED|*|JEPSEN_MUTANT_SEED=7 tools/jepsen-mutants stale-read");
     assert!(checkout.path("out/jepsen-mutants/table.md").exists());
     checkout.script("tools/build-mutants", "exit 101");
     checkout.expect(2, "tools/nightly jepsen-mutants");
     checkout.assert_row("jepsen-mutants|entire tier|*|unknown|#|-|the build with planted bugs failed|*");
     checkout.expect(255, "tools/jepsen-mutants");
+    assert!(checkout.path("target/jepsen-mutants/table.md").exists());
 }
 
 #[test]

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use gossip_harness::mutants;
+use gossip_harness::workload::Kind;
+
 use crate::checkout::assert_line;
-use crate::jepsen_stub::{calls, checkout, prepare, violation};
+use crate::jepsen_stub::{calls, caught, checkout, prepare, violation};
 
 #[test]
 #[ignore = "slow"]
 fn a_slice_only_filters_the_plan() {
     let checkout = checkout();
-    checkout.expect(0, "NIGHTLY_OUT=whole tools/nightly jepsen");
+    checkout.expect(0, "NIGHTLY_OUT=whole tools/nightly --weekly jepsen");
     checkout.expect(0, "head -n 1 calls | grep combined && grep -e --long-faults calls");
     for (options, cells) in [
         ("--workload lock", "|lock|"),
@@ -83,4 +86,52 @@ fn a_sign_off_begins_with_the_acceptance_runs_and_a_third_of_the_others_have_shi
     assert!((others.len()..=2 * others.len()).contains(&(3 * shipped)), "{shipped} of {}", others.len());
     let line = format!("| runs with shipped settings | 0 of 0 in local, {} of {} in jepsen |", shipped + 3, runs.len());
     assert_line(&checkout.read("signoff-1.md"), &line);
+}
+
+#[test]
+fn any_seven_nights_run_the_nine_workloads_under_the_six_nemeses_on_one_archive() {
+    let checkout = checkout();
+    for night in 0_u64..7 {
+        let seed = 7 * night.pow(9) + night;
+        checkout.expect(0, &format!("NIGHTLY_SEED={seed} tools/nightly jepsen"));
+        assert!(checkout.rows_in("out").len() <= 15);
+    }
+    assert_eq!(calls(&checkout, "--concurrency"), 7 * 3);
+    assert_eq!(calls(&checkout, "--bin ../../target/packaged/"), calls(&checkout, "test"));
+    assert_eq!(checkout.read("dist-calls").lines().count(), 1);
+
+    let nemeses =
+        "partition-random-halves partition-random-node kill-random-node pause-random-node clock-skew combined";
+    for workload in &Kind::ALL[..9] {
+        for nemesis in nemeses.split(' ') {
+            let pair = format!("test --workload {} --nemesis {nemesis} * --planner *", workload.name());
+            assert_line(&checkout.read("calls"), &pair);
+        }
+    }
+}
+
+#[test]
+fn the_printed_seed_repeats_a_night() {
+    let checkout = checkout();
+    checkout.expect(0, "NIGHTLY_SEED= NIGHTLY_OUT=first tools/nightly jepsen");
+    checkout.expect(0, "NIGHTLY_SEED=$(sed -n '1s/.* //p' first/summary.md) tools/nightly jepsen");
+    assert_eq!(checkout.rows_in("out"), checkout.rows_in("first"));
+}
+
+#[test]
+fn a_night_tests_uncommitted_changes_without_an_archive() {
+    let checkout = checkout();
+    checkout.expect(0, "echo edit >tracked && tools/nightly jepsen");
+    assert_eq!(calls(&checkout, "packaged"), 0);
+}
+
+#[test]
+fn a_night_fails_unless_its_one_planted_bug_is_caught() {
+    let checkout = checkout();
+    checkout.expect(1, "tools/nightly jepsen-mutants");
+    assert_eq!(checkout.read("out/passed-folders.txt"), "");
+
+    let bug = mutants::OF_PROPERTIES.iter().find(|bug| bug.name == "fence-unchecked").unwrap();
+    prepare(&checkout, "lease-exclusivity.pause-random-node.fence-unchecked", &[caught(bug)]);
+    checkout.expect(0, "tools/nightly jepsen-mutants");
 }

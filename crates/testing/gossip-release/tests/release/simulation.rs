@@ -91,7 +91,7 @@ fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
         checkout.script("target/client-sim/release/gossip-client-sim", &format!("exit {code}"));
         checkout.expect(code, "tools/nightly simulation");
         checkout
-            .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 1200'"));
+            .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 150'"));
         checkout.expect(code, "out/gossip-client-sim");
     }
 }
