@@ -88,8 +88,8 @@ impl Runner {
             .unwrap_or_else(|error| Outcome::without_result(format!("{error:#}")))
     }
 
-    /// Like [`Runner::run`], but first checks an attempt that was interrupted. A violation in it is the outcome.
-    /// Otherwise its files get the suffix `.interrupted`.
+    /// Like [`Runner::run`], but first checks an attempt that was interrupted. That attempt is the outcome if it
+    /// shows a violation, or could hide one. Otherwise its files get the suffix `.interrupted`.
     pub(crate) fn resume(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Outcome {
         let log = out.join(format!("{name}.log"));
         let folder = out.join(name);
@@ -97,18 +97,16 @@ impl Runner {
             return self.run(out, name, seconds, options);
         }
 
-        let interrupted = self.check_unfinished(&log, &folder, "an attempt was interrupted".into());
-        if interrupted.status == Validity::False || process::is_interrupted() {
-            return interrupted;
+        let analysis = self.analyze(&log, &folder);
+        let has_no_violation = matches!(analysis, Ok(None));
+        if !has_no_violation || process::is_interrupted() {
+            return Outcome::of_unfinished(analysis, "an attempt was interrupted".into());
         }
         if let Err(error) = keep_attempt(&log, &folder, ".interrupted") {
             return Outcome::without_result(format!("{error:#}"));
         }
 
-        let mut outcome = self.run(out, name, seconds, options);
-        // The first page already counts the interruption, which is the first note.
-        outcome.notes.extend(interrupted.notes.into_iter().skip(1).map(|note| format!("an earlier attempt: {note}")));
-        outcome
+        self.run(out, name, seconds, options)
     }
 
     fn try_repeatedly(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Result<Outcome> {
@@ -151,7 +149,8 @@ impl Runner {
         let _ = process::remove(&result_path);
         let Some(result) = result else {
             // Leiningen exits with 1 if it cannot start, so an exit code alone does not prove a violation.
-            return Ok(self.check_unfinished(log, folder, format!("no result, {cause}; see {}", log.display())));
+            let analysis = self.analyze(log, folder);
+            return Ok(Outcome::of_unfinished(analysis, format!("no result, {cause}; see {}", log.display())));
         };
         let mut notes = vec![rows::reason(&result)];
         if exit.0.is_none() {

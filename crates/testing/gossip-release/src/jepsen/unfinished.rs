@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use gossip_check::judge::Validity;
 use gossip_harness::result::{self, RunResult};
 
@@ -13,25 +13,32 @@ use crate::{process, rows};
 
 /// Jepsen logs this and the run's folder when a run starts.
 const FOLDER_PREFIX: &str = "Results are in ";
+/// The files that can hold a run's history.
+const HISTORY_FILES: [&str; 2] = ["test.jepsen", "history.edn"];
+/// The end of the doubt that every run has whose JVM was killed.
+const KILLED: &str = "the run crashed: it did not finish";
 
-impl Runner {
-    /// Copies the run that `log` names to `folder`. It fails if it shows a violation, and is otherwise unknown.
-    pub(super) fn check_unfinished(&mut self, log: &Path, folder: &Path, cause: String) -> Outcome {
+impl Outcome {
+    /// The run fails if [`Runner::analyze`] found a violation, and is otherwise unknown.
+    pub(super) fn of_unfinished(analysis: Result<Option<RunResult>>, cause: String) -> Outcome {
         let mut outcome = Outcome::without_result(cause);
-        match self.analyze(log, folder) {
-            Ok(Some(result)) if result.verdict == Validity::False => {
+        match analysis {
+            Ok(Some(result)) => {
                 outcome.status = result.verdict;
                 outcome.notes.insert(0, rows::reason(&result));
                 outcome.result = Some(result);
             }
-            Ok(_) => {}
+            Ok(None) => {}
             Err(error) => outcome.notes.push(format!("its history was not checked: {error:#}")),
         }
         outcome
     }
+}
 
-    /// Returns `None` if the run had not started.
-    fn analyze(&mut self, log: &Path, folder: &Path) -> Result<Option<RunResult>> {
+impl Runner {
+    /// Copies the run that `log` names to `folder`, and returns its result if that shows a violation. A history that
+    /// cannot be checked is an error.
+    pub(super) fn analyze(&mut self, log: &Path, folder: &Path) -> Result<Option<RunResult>> {
         let text = fs::read_to_string(log).with_context(|| format!("reading {}", log.display()))?;
         let Some((_, name)) = text.lines().find_map(|line| line.split_once(FOLDER_PREFIX)) else { return Ok(None) };
         let stored = Path::new(PROJECT).join(name);
@@ -42,9 +49,16 @@ impl Runner {
         let copied = process::copy_folder(&stored, folder);
 
         // A violation counts even if another step has failed.
-        match process::read_result::<RunResult>(&stored.join(result::FILE)) {
-            Ok(result) if result.verdict == Validity::False => Ok(Some(result)),
-            result => copied.and(executed).and(result).map(Some),
+        let result = match process::read_result::<RunResult>(&stored.join(result::FILE)) {
+            Ok(result) if result.verdict == Validity::False => return Ok(Some(result)),
+            Err(_) if !HISTORY_FILES.iter().any(|file| stored.join(file).exists()) => return Ok(None),
+            result => copied.and(executed).and(result)?,
+        };
+
+        // For example, a checker that crashed may have missed a violation.
+        if let Some(doubt) = result.unexplained.iter().find(|doubt| !doubt.ends_with(KILLED)) {
+            bail!("{doubt}");
         }
+        Ok(None)
     }
 }

@@ -5,7 +5,7 @@ use gossip_harness::mutants;
 use gossip_harness::result::RunResult;
 
 use crate::checkout::{Checkout, assert_line};
-use crate::jepsen_stub::{answer, calls, caught, checkout, pass, prepare, result, unknown, violation};
+use crate::jepsen_stub::{answer, calls, caught, checkout, pass, prepare, result, unexplained, unknown, violation};
 
 const THREE_RUNS: &str = "--workload crash-recovery --nemesis none,membership,flaky-links jepsen";
 
@@ -133,9 +133,15 @@ fn a_run_without_a_result_is_kept_and_checked_but_never_passes() {
 #[test]
 fn a_resumed_sign_off_repeats_an_interrupted_run_only_if_it_shows_no_violation() {
     let run = "target/signoff/1/nightly/jepsen/crash-recovery-none-3-30";
-    for (analysis, verdict, attempts, suffix) in
-        [(violation(&["S2"]), "INVALID", 1, ""), (unknown("interrupted", 2), "valid", 2, ".interrupted")]
-    {
+    for (analysis, verdict, attempts, suffix) in [
+        (violation(&["S2"]), "INVALID", 1, ""),
+        (unknown("interrupted", 2), "valid", 2, ".interrupted"),
+        (unexplained("harness: the run crashed: it did not finish", 255), "valid", 2, ".interrupted"),
+        (unexplained("Knossos unknown: it crashed", 2), "unknown", 1, ""),
+        ("exit 254".into(), "unknown", 1, ""),
+        ("kill -KILL $$".into(), "unknown", 1, ""),
+        ("rm jepsen/gossip-rs/store/run/test.jepsen; exit 254".into(), "valid", 2, ".interrupted"),
+    ] {
         let checkout = checkout();
         let kill = after("grep -qs Results target/signoff/1/nightly/jepsen/*.log", "kill -KILL $(<pid)");
         prepare(&checkout, "crash-recovery.none.", &[format!("{STARTED}; {kill}"), pass()]);

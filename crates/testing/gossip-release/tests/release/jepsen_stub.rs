@@ -42,6 +42,7 @@ pub(crate) fn checkout() -> Checkout {
     checkout.script("docker/programs", "cargo build >&2 && echo target/release");
     checkout.script("docker/compose", "echo openjdk 21.0");
     checkout.write("jepsen/gossip-rs/store/run/report.txt", "a report");
+    checkout.write("jepsen/gossip-rs/store/run/test.jepsen", "a history");
     checkout.write("answers/default/0", &answer(&result(Validity::True), 0));
     checkout
 }
