@@ -336,7 +336,7 @@ mod tests {
         lost.definite = false;
         let responses = Mutex::new([Ok(()), Err(lost.clone()), Err(lost), Ok(())].into_iter());
         let respond = move |_| std::future::ready(responses.lock().unwrap().next().unwrap());
-        let request = Request { run: "r".into(), op_id: "1".into(), mutation: Mutation::DeleteRun };
+        let request = Request { tenant: "t".into(), run: "r".into(), op_id: "1".into(), mutation: Mutation::DeleteRun };
         caller.send(&request, DuplicateDelay::Soon, respond).await.unwrap();
 
         assert_eq!(caller.duplicates.end(Duration::from_secs(60)).await, [""; 0]);
