@@ -6,7 +6,7 @@ use crate::counts;
 use crate::environment::{self, Facts};
 use crate::results::Results;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{Purpose, Tier};
+use crate::settings::{Part, Purpose};
 
 /// A figure has risen if it exceeds the earlier one by both amounts. Smaller changes occur between any two nights.
 struct Tolerance {
@@ -15,7 +15,7 @@ struct Tolerance {
 }
 
 const OUTAGE_MS: Tolerance = Tolerance { percent: 25.0, absolute: 500.0 };
-const TIER_SECONDS: Tolerance = Tolerance { percent: 25.0, absolute: 60.0 };
+const PART_SECONDS: Tolerance = Tolerance { percent: 25.0, absolute: 60.0 };
 const COST: Tolerance = Tolerance { percent: 5.0, absolute: 0.0 };
 
 impl Tolerance {
@@ -27,22 +27,22 @@ impl Tolerance {
 /// The section of the summary.
 pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts, purpose: Purpose) -> String {
     let mut lines = Vec::new();
-    for tier in Tier::ALL {
-        let nights = Nights { tier, before: executed(tier, &earlier.rows), now: executed(tier, rows) };
+    for part in Part::ALL {
+        let nights = Nights { part, before: executed(part, &earlier.rows), now: executed(part, rows) };
         lines.extend(nights.new_failures());
         match (nights.before.is_empty(), nights.now.is_empty()) {
             (true, true) => {}
-            (true, false) => lines.push(format!("not compared: tier {} did not run then", tier.name())),
-            (false, true) => lines.push(format!("lost coverage: tier {} did not run", tier.name())),
+            (true, false) => lines.push(format!("not compared: part {} did not run then", part.name())),
+            (false, true) => lines.push(format!("lost coverage: part {} did not run", part.name())),
             (false, false) => {
                 lines.extend(nights.longer_outage(counts::HEALTHY_OUTAGE_MS, "outage with a healthy majority"));
                 lines.extend(nights.longer_outage(counts::OUTAGE_MS, "outage"));
                 lines.extend(nights.now.iter().filter_map(|row| nights.higher_cost(row)));
 
                 // Each night has other runs, so their time and coverage always differ.
-                let rotates = purpose == Purpose::Nightly && Tier::WITH_CLUSTER.contains(&tier);
+                let rotates = purpose == Purpose::Nightly && Part::WITH_CLUSTER.contains(&part);
                 if !rotates {
-                    lines.extend(longer_time(tier, &earlier.facts, facts));
+                    lines.extend(longer_time(part, &earlier.facts, facts));
                     lines.extend(nights.lost_coverage());
                 }
             }
@@ -63,20 +63,20 @@ pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts, purpose: P
     rows::list(&title, &lines)
 }
 
-fn executed(tier: Tier, rows: &[Row]) -> Vec<&Row> {
-    rows.iter().filter(|row| row.tier == tier && row.verdict != Verdict::Skipped).collect()
+fn executed(part: Part, rows: &[Row]) -> Vec<&Row> {
+    rows.iter().filter(|row| row.part == part && row.verdict != Verdict::Skipped).collect()
 }
 
-fn longer_time(tier: Tier, before: &Facts, now: &Facts) -> Option<String> {
-    let before = before.seconds(tier)?;
-    let now = now.seconds(tier)?;
-    let has_risen = TIER_SECONDS.is_exceeded(before as f64, now as f64);
-    has_risen.then(|| format!("higher cost: tier {} took {now} s, up from {before} s", tier.name()))
+fn longer_time(part: Part, before: &Facts, now: &Facts) -> Option<String> {
+    let before = before.seconds(part)?;
+    let now = now.seconds(part)?;
+    let has_risen = PART_SECONDS.is_exceeded(before as f64, now as f64);
+    has_risen.then(|| format!("higher cost: part {} took {now} s, up from {before} s", part.name()))
 }
 
-/// One tier's rows of both nights.
+/// One part's rows of both nights.
 struct Nights<'a> {
-    tier: Tier,
+    part: Part,
     before: Vec<&'a Row>,
     now: Vec<&'a Row>,
 }
@@ -89,14 +89,14 @@ impl Nights<'_> {
     }
 
     fn longer_outage(&self, count: &str, title: &str) -> Option<String> {
-        let tier = self.tier.name();
+        let part = self.part.name();
         let (now, row) = rows::highest(count, self.now.iter().copied())?;
         let Some((before, _)) = rows::highest(count, self.before.iter().copied()) else {
-            return Some(format!("not compared: tier {tier} measured no {title} then"));
+            return Some(format!("not compared: part {part} measured no {title} then"));
         };
         let has_risen = OUTAGE_MS.is_exceeded(before as f64, now as f64);
         has_risen.then(|| {
-            format!("longer {title}: {now} ms, up from {before} ms: {tier}, {} under {}", row.what, row.nemesis)
+            format!("longer {title}: {now} ms, up from {before} ms: {part}, {} under {}", row.what, row.nemesis)
         })
     }
 
@@ -111,7 +111,7 @@ impl Nights<'_> {
 
     fn lost_coverage(&self) -> Option<String> {
         let lost: Vec<&str> = covered(&self.before).difference(&covered(&self.now)).copied().collect();
-        (!lost.is_empty()).then(|| format!("lost coverage: tier {}: {}", self.tier.name(), lost.join(", ")))
+        (!lost.is_empty()).then(|| format!("lost coverage: part {}: {}", self.part.name(), lost.join(", ")))
     }
 }
 
@@ -129,11 +129,11 @@ fn is_same_failure(earlier: &Row, row: &Row) -> bool {
 fn covered<'a>(rows: &[&'a Row]) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     for row in rows.iter().filter(|row| !row.is_problem()) {
-        if Tier::WITH_CLUSTER.contains(&row.tier) {
+        if Part::WITH_CLUSTER.contains(&row.part) {
             let counted = row.counts().filter(|(name, count)| *count > 0 && counts::is_coverage(name));
             names.extend(counted.map(|(name, _)| name));
             names.insert(row.nemesis.as_str());
-        } else if row.tier != Tier::CargoMutants {
+        } else if row.part != Part::CargoMutants {
             names.insert(row.what.as_str());
         }
     }

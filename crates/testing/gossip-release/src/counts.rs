@@ -7,7 +7,7 @@ use gossip_harness::result::RunResult;
 pub(crate) const OUTAGE_MS: &str = "outage-ms";
 /// The longest outage with a healthy majority.
 pub(crate) const HEALTHY_OUTAGE_MS: &str = "healthy-outage-ms";
-/// The value of a row of the tier `cost`.
+/// The value of a row of the part `cost`.
 pub(crate) const COST: &str = "value";
 
 /// The prefix of a property or invariant that passed. The count is its number of events.

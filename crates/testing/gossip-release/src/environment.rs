@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::process::{command, output};
 use crate::rows;
-use crate::settings::{Tier, variable};
+use crate::settings::{Part, variable};
 
 /// The file with one entry on each line: its name, a tab and its value.
 pub(crate) const FILE: &str = "environment.tsv";
@@ -29,7 +29,7 @@ pub(crate) const ATTEMPT: &str = "attempt";
 /// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
 
-/// The start of the key of an entry with the time that a tier took.
+/// The start of the key of an entry with the time that a part took. Stored results have this wording.
 pub(crate) const SECONDS_OF: &str = "seconds of tier ";
 
 /// Names and values, in order.
@@ -76,14 +76,14 @@ impl Facts {
         rows::distinct(self.0.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str()))
     }
 
-    /// The time that a tier took, summed over all machines.
-    pub(crate) fn seconds(&self, tier: Tier) -> Option<u64> {
-        let entries = self.0.iter().filter(|(name, _)| name.strip_prefix(SECONDS_OF) == Some(tier.name()));
+    /// The time that a part took, summed over all machines.
+    pub(crate) fn seconds(&self, part: Part) -> Option<u64> {
+        let entries = self.0.iter().filter(|(name, _)| name.strip_prefix(SECONDS_OF) == Some(part.name()));
         entries.filter_map(|(_, seconds)| seconds.parse().ok()).reduce(u64::saturating_add)
     }
 
-    pub(crate) fn set_seconds(&mut self, tier: Tier, seconds: u64) {
-        let key = format!("{SECONDS_OF}{}", tier.name());
+    pub(crate) fn set_seconds(&mut self, part: Part, seconds: u64) {
+        let key = format!("{SECONDS_OF}{}", part.name());
         self.0.retain(|(name, _)| *name != key);
         self.add(&key, seconds.to_string());
     }

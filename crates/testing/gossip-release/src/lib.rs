@@ -8,6 +8,7 @@ mod environment;
 mod jepsen;
 mod jepsen_mutants;
 mod nightly;
+mod parts;
 mod plan;
 mod pool;
 mod process;
@@ -17,7 +18,6 @@ mod rows;
 mod settings;
 mod signoff;
 mod suite;
-mod tiers;
 
 use std::process::ExitCode;
 

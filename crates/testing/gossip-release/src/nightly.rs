@@ -1,4 +1,4 @@
-//! `tools/nightly`: runs the selected tiers, and exits with the worst verdict.
+//! `tools/nightly`: runs the selected parts, and exits with the worst verdict.
 
 use std::path::PathBuf;
 
@@ -7,10 +7,10 @@ use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
 
 use crate::environment::{self, Checkout};
+use crate::parts::{self, Record};
 use crate::results::{self, Results};
 use crate::rows::{Row, Verdict};
-use crate::settings::{self, BadInput, Purpose, Selection, Settings, Tier};
-use crate::tiers::{self, Record};
+use crate::settings::{self, BadInput, Part, Purpose, Selection, Settings};
 use crate::{process, programs};
 
 /// The command line of `tools/nightly`.
@@ -48,23 +48,23 @@ pub(crate) fn read_previous(selection: &Selection) -> Result<Option<Results>, Ba
 /// Runs the steps that the record does not have yet.
 pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<Validity> {
     let Settings { master_seed, selection, out, .. } = record.settings;
-    let mut tiers = selection.tiers.clone();
-    if tiers.is_empty() {
-        tiers.extend(record.settings.purpose.tiers());
+    let mut parts = selection.parts.clone();
+    if parts.is_empty() {
+        parts.extend(record.settings.purpose.parts());
     }
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
-    programs::prepare(&tiers, &record.settings.programs)?;
+    programs::prepare(&parts, &record.settings.programs)?;
     // Only now, so that a refused archive does not erase earlier results.
     record.save()?;
     process::catch_signals()?;
 
     let mut stop_reason = None;
-    for (&tier, number) in tiers.iter().zip(1..) {
-        stdout::line(format_args!("\n== {}, tier {number} of {}", tier.name(), tiers.len()));
-        record.step(tier.name(), |record| run_tier(tier, record))?;
+    for (&part, number) in parts.iter().zip(1..) {
+        stdout::line(format_args!("\n== {}, part {number} of {}", part.name(), parts.len()));
+        record.step(part.name(), |record| run_part(part, record))?;
         stop_reason = record.stop_reason();
         if let Some(reason) = stop_reason {
-            record.add(Row::unknown(tier, "remaining tests", reason))?;
+            record.add(Row::unknown(part, "remaining tests", reason))?;
             break;
         }
     }
@@ -76,18 +76,18 @@ pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<V
     Ok(record.status())
 }
 
-/// A tier that fails to run gets a row with an unknown verdict, and the next tier still runs.
-fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
-    record.start_clock(tier);
-    if let Err(error) = tiers::run(tier, record) {
-        record.add(Row::unknown(tier, "entire tier", format!("{error:#}")))?;
-    } else if record.rows().iter().all(|row| row.tier != tier) {
-        record.add(Row::unknown(tier, "", "nothing was run"))?;
+/// A part that fails to run gets a row with an unknown verdict, and the next part still runs.
+fn run_part(part: Part, record: &mut Record<'_>) -> Result<()> {
+    record.start_clock(part);
+    if let Err(error) = parts::run(part, record) {
+        record.add(Row::unknown(part, "entire part", format!("{error:#}")))?;
+    } else if record.rows().iter().all(|row| row.part != part) {
+        record.add(Row::unknown(part, "", "nothing was run"))?;
     }
-    // Some tiers compile the code. If the checkout changed meanwhile, they did not test the recorded commit.
+    // Some parts compile the code. If the checkout changed meanwhile, they did not test the recorded commit.
     let now = Checkout::read().map_or_else(|error| format!("{error:#}"), |checkout| checkout.describe());
     if record.facts.get(environment::COMMIT) != Some(&now) {
-        record.add(Row::unknown(tier, "entire tier", format!("the checkout changed during the run: {now}")))?;
+        record.add(Row::unknown(part, "entire part", format!("the checkout changed during the run: {now}")))?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
 use sha2::{Digest, Sha256};
 
-use crate::settings::{Purpose, Selection, Settings, Tier};
+use crate::settings::{Part, Purpose, Selection, Settings};
 use crate::suite::Suite;
 
 /// The simulator's fault levels.
@@ -99,7 +99,7 @@ impl Run {
         self.nemesis == Nemesis::Upgrade.name()
     }
 
-    /// The options of this run. `root` is the path to the checkout from the tier's working directory.
+    /// The options of this run. `root` is the path to the checkout from the part's working directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
         let Run { workload, nemesis, nodes, seconds, tls, long_faults, holds_level, shipped_settings, concurrency } =
             self;
@@ -125,7 +125,7 @@ impl Run {
         options.split(' ').map(str::to_owned).collect()
     }
 
-    /// Identifies this run within its tier. Used for its seed and its file names.
+    /// Identifies this run within its part. Used for its seed and its file names.
     pub(crate) fn key(&self) -> Vec<String> {
         let key = [self.workload.clone(), self.nemesis.clone(), self.nodes.to_string(), self.seconds.to_string()];
         let features = [
@@ -138,23 +138,23 @@ impl Run {
     }
 }
 
-pub(crate) fn suite(tier: Tier) -> Result<Suite> {
-    if tier == Tier::Jepsen { Suite::jepsen() } else { Ok(Suite::local()) }
+pub(crate) fn suite(part: Part) -> Result<Suite> {
+    if part == Part::Jepsen { Suite::jepsen() } else { Ok(Suite::local()) }
 }
 
-/// The selected runs of the tier `local` or `jepsen`, in the order in which they start. A selection never
+/// The selected runs of the part `local` or `jepsen`, in the order in which they start. A selection never
 /// changes a run.
-pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
+pub(crate) fn runs(part: Part, settings: &Settings) -> Result<Vec<Run>> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
     let mut runs = Vec::from(feature_runs(*time_limit));
-    if tier == Tier::Jepsen {
+    if part == Part::Jepsen {
         runs.extend(long_limit.iter().flat_map(|&seconds| long_runs(seconds, settings)));
     } else {
         runs.push(Run::new("crash-recovery", "fault-points", FAULT_POINT_SECONDS.max(*time_limit)));
         runs.push(Run { holds_level: true, ..Run::new("split-correctness", "combined", *time_limit) });
         runs.push(Run::new("job-with-failures", "power-loss", *time_limit));
     }
-    runs.extend(pairs(tier, &suite(tier)?, settings));
+    runs.extend(pairs(part, &suite(part)?, settings));
     if settings.purpose == Purpose::Nightly {
         runs = share_of_night(runs, settings.master_seed.parse()?);
     }
@@ -162,8 +162,8 @@ pub(crate) fn runs(tier: Tier, settings: &Settings) -> Result<Vec<Run>> {
     // A run above may also be among the pairs.
     let mut keys = HashSet::new();
     runs.retain(|run| is_selected(run, selection) && keys.insert(run.key()));
-    if tier == Tier::Jepsen {
-        runs = runs.into_iter().skip(selection.part.number - 1).step_by(selection.part.count).collect();
+    if part == Part::Jepsen {
+        runs = runs.into_iter().skip(selection.slice.number - 1).step_by(selection.slice.count).collect();
     }
     // Overlapping faults are the most likely to fail. A long run at the end would leave processors idle.
     runs.sort_by_key(|run| (!run.is_acceptance(), run.nemesis != Nemesis::Combined.name(), Reverse(run.seconds)));
@@ -188,9 +188,9 @@ fn is_selected(run: &Run, selection: &Selection) -> bool {
 }
 
 /// The nemeses under which the weekly plan runs every workload, each with its number of nodes.
-pub(crate) fn main_nemeses(tier: Tier) -> &'static [(Nemesis, usize)] {
-    match tier {
-        Tier::Jepsen => &[
+pub(crate) fn main_nemeses(part: Part) -> &'static [(Nemesis, usize)] {
+    match part {
+        Part::Jepsen => &[
             (Nemesis::PartitionRandomHalves, 5),
             (Nemesis::PartitionRandomNode, 5),
             (Nemesis::KillRandomNode, 3),
@@ -211,12 +211,12 @@ pub(crate) fn is_required(workload: &str, main: Nemesis) -> bool {
 /// second run has the shipped settings, and the master seed selects which.
 ///
 /// The runs are ordered by nemesis, so that each night's share has every main nemesis.
-fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
+fn pairs(part: Part, suite: &Suite, settings: &Settings) -> Vec<Run> {
     let mut shuffled: Vec<&String> = suite.workloads.iter().collect();
-    shuffled.sort_by_cached_key(|workload| seed_for(&settings.master_seed, ["rotation", tier.name(), workload]));
-    let rotating = match (tier, settings.purpose) {
+    shuffled.sort_by_cached_key(|workload| seed_for(&settings.master_seed, ["rotation", part.name(), workload]));
+    let rotating = match (part, settings.purpose) {
         _ if settings.selection.has_all_pairs() => shuffled.len(),
-        (Tier::Jepsen, Purpose::Nightly | Purpose::Signoff) => 1,
+        (Part::Jepsen, Purpose::Nightly | Purpose::Signoff) => 1,
         _ => ROTATING_WORKLOADS,
     };
     let mut runs = Vec::new();
@@ -227,10 +227,10 @@ fn pairs(tier: Tier, suite: &Suite, settings: &Settings) -> Vec<Run> {
             shipped_settings: number.is_multiple_of(2),
             ..Run::new(workload, nemesis, settings.time_limit)
         };
-        if let Some(&(main, nodes)) = main_nemeses(tier).iter().find(|(main, _)| main.name() == *nemesis) {
-            let seconds = match (tier, main) {
-                (Tier::Jepsen, Nemesis::Combined) => settings.combined_limit,
-                (Tier::Jepsen, _) => settings.single_fault_limit,
+        if let Some(&(main, nodes)) = main_nemeses(part).iter().find(|(main, _)| main.name() == *nemesis) {
+            let seconds = match (part, main) {
+                (Part::Jepsen, Nemesis::Combined) => settings.combined_limit,
+                (Part::Jepsen, _) => settings.single_fault_limit,
                 _ => settings.time_limit,
             };
             let all = suite.workloads.iter().zip(first..).map(|numbered| Run { nodes, seconds, ..run(numbered) });

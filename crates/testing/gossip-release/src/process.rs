@@ -12,7 +12,7 @@ use gossip_check::judge::Validity;
 use serde::de::DeserializeOwned;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Variables that would make a tier test binaries that were not built from this commit.
+/// Variables that would make a part test binaries that were not built from this commit.
 const BINARY_OVERRIDES: [&str; 4] = ["BIN", "GOSSIP_BIN_DIR", "GOSSIP_VERIFY_WORKER", "GOSSIP_WORKER"];
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);

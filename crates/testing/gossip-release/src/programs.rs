@@ -1,4 +1,4 @@
-//! The programs that the tiers `local` and `jepsen` test.
+//! The programs that the parts `local` and `jepsen` test.
 
 use std::env::consts::ARCH;
 use std::fs;
@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::environment::{self, Checkout};
 use crate::process;
-use crate::settings::{Programs, Tier};
+use crate::settings::{Part, Programs};
 
 /// The folder of the programs of `make build`.
 pub(crate) const BUILT: &str = "target/release";
@@ -21,16 +21,16 @@ pub(crate) const BEFORE_DIGEST: &str = ", SHA-256 ";
 
 const NAMES: [&str; 3] = ["gossip-worker", "gossipctl", "gossip-scan"];
 
-/// Provides the programs for those of the tiers that run real nodes.
-pub(crate) fn prepare(tiers: &[Tier], programs: &Programs) -> Result<()> {
-    let has_cluster = tiers.iter().any(|tier| Tier::WITH_CLUSTER.contains(tier));
+/// Provides the programs for those of the parts that run real nodes.
+pub(crate) fn prepare(parts: &[Part], programs: &Programs) -> Result<()> {
+    let has_cluster = parts.iter().any(|part| Part::WITH_CLUSTER.contains(part));
     if has_cluster {
         prepare_archive(programs)?;
         stdout::line(format_args!("testing the programs in {}", folder(programs)));
     }
 
     // Even with an archive, Jepsen plans and checks with the checkout's build.
-    if has_cluster || tiers.contains(&Tier::JepsenMutants) {
+    if has_cluster || parts.contains(&Part::JepsenMutants) {
         build("gossip-verify")?;
     }
     Ok(())

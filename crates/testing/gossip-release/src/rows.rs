@@ -10,7 +10,7 @@ use gossip_harness::events::Counts;
 use gossip_harness::result::RunResult;
 
 use crate::counts;
-use crate::settings::Tier;
+use crate::settings::Part;
 
 /// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` marks an empty field.
 pub(crate) const FILE: &str = "rows.tsv";
@@ -74,7 +74,7 @@ impl Verdict {
 /// One run, one planted bug or one skipped step.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
-    pub(crate) tier: Tier,
+    pub(crate) part: Part,
     /// The name of the workload, simulator fault level, Maelstrom run, planted bug or step.
     pub(crate) what: String,
     pub(crate) nemesis: String,
@@ -94,10 +94,10 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// A row without a command. Unless it gets one, it is recorded with the command that repeats the whole tier.
-    pub(crate) fn new(tier: Tier, what: &str, verdict: Verdict, note: impl Into<String>) -> Row {
+    /// A row without a command. Unless it gets one, it is recorded with the command that repeats the whole part.
+    pub(crate) fn new(part: Part, what: &str, verdict: Verdict, note: impl Into<String>) -> Row {
         Row {
-            tier,
+            part,
             what: what.into(),
             nemesis: String::new(),
             nodes: String::new(),
@@ -112,8 +112,8 @@ impl Row {
         }
     }
 
-    pub(crate) fn unknown(tier: Tier, what: &str, note: impl Into<String>) -> Row {
-        Row::new(tier, what, Verdict::Test(Validity::Unknown), note)
+    pub(crate) fn unknown(part: Part, what: &str, note: impl Into<String>) -> Row {
+        Row::new(part, what, Verdict::Test(Validity::Unknown), note)
     }
 
     /// The value of each of the row's [`counts`].
@@ -161,7 +161,7 @@ impl Row {
 
     /// Whether both rows have the same outcome of the same run. Two different problems are never the same outcome.
     pub(crate) fn duplicates(&self, other: &Row) -> bool {
-        let is_same_test = self.tier == other.tier && self.what == other.what && self.nemesis == other.nemesis;
+        let is_same_test = self.part == other.part && self.what == other.what && self.nemesis == other.nemesis;
         let is_same_run = is_same_test && self.seed == other.seed && self.command == other.command;
         is_same_run && self.verdict == other.verdict && (!self.is_problem() || self.note == other.note)
     }
@@ -177,7 +177,7 @@ impl Row {
         let note = if self.full_note().is_empty() { String::new() } else { format!(" ({note})") };
         let what = if self.what.is_empty() { String::new() } else { format!(", {what}") };
         let nemesis = if self.nemesis.is_empty() { String::new() } else { format!(": {nemesis}") };
-        format!("{verdict}: {}{what}{nemesis}{note}", self.tier.name())
+        format!("{verdict}: {}{what}{nemesis}{note}", self.part.name())
     }
 
     /// Like [`Row::describe`], with what is needed to investigate it. `out` is the folder of all results.
@@ -186,7 +186,7 @@ impl Row {
         format!("{}\n  - folder: `{}`\n  - repeat it: `{}`", self.describe(), folder.display(), self.command)
     }
 
-    /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
+    /// The fields after the part, without the characters that would end a cell in TSV or Markdown.
     pub(crate) fn cells(&self) -> [String; 9] {
         let seconds = self.seconds.map(|seconds| seconds.to_string()).unwrap_or_default();
         let note = self.full_note();
@@ -199,19 +199,23 @@ impl Row {
 
     pub(crate) fn parse(line: &str) -> Result<Row, String> {
         let fields: Vec<&str> = line.split('\t').map(|field| if field == "-" { "" } else { field }).collect();
-        let [tier, what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = fields[..] else {
+        let [part, what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = fields[..] else {
             return Err(format!("{} fields instead of 10", fields.len()));
         };
-        let remarks: Vec<&str> = note.split("; ").filter(|part| !part.starts_with(SUBSTITUTE)).collect();
+        let remarks: Vec<&str> = note.split("; ").filter(|remark| !remark.starts_with(SUBSTITUTE)).collect();
         Ok(Row {
-            substitutes: note.split("; ").filter_map(|part| part.strip_prefix(SUBSTITUTE)).map(Into::into).collect(),
+            substitutes: note
+                .split("; ")
+                .filter_map(|remark| remark.strip_prefix(SUBSTITUTE))
+                .map(Into::into)
+                .collect(),
             nemesis: nemesis.into(),
             nodes: nodes.into(),
             seed: seed.into(),
             seconds: seconds.parse().ok(),
             checks: checks.into(),
             command: command.into(),
-            ..Row::new(Tier::parse(tier)?, what, Verdict::parse(verdict), remarks.join("; "))
+            ..Row::new(Part::parse(part)?, what, Verdict::parse(verdict), remarks.join("; "))
         })
     }
 }
@@ -219,7 +223,7 @@ impl Row {
 /// A note that lists why each earlier attempt had no verdict, and then the remarks on the last one.
 pub(crate) fn note(earlier: &[String], remarks: impl IntoIterator<Item = String>) -> String {
     let earlier = earlier.iter().map(|reason| format!("{REPEATED} ({reason})"));
-    earlier.chain(remarks).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ")
+    earlier.chain(remarks).filter(|remark| !remark.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
 /// The highest value of a count, with its row.
@@ -240,10 +244,10 @@ pub(crate) fn problems(rows: &[Row], describe: impl Fn(&Row) -> String) -> Strin
     list("Not valid", &not_valid) + &list("Repeated", &repeated)
 }
 
-/// The sums of the [`counts`] of a tier's runs.
-pub(crate) fn total_counts<'a>(tier: Tier, rows: impl IntoIterator<Item = &'a Row>) -> Counts {
+/// The sums of the [`counts`] of a part's runs.
+pub(crate) fn total_counts<'a>(part: Part, rows: impl IntoIterator<Item = &'a Row>) -> Counts {
     let mut sums = Counts::new();
-    for (name, count) in rows.into_iter().filter(|row| row.tier == tier).flat_map(Row::counts) {
+    for (name, count) in rows.into_iter().filter(|row| row.part == part).flat_map(Row::counts) {
         let sum = sums.entry(name.into()).or_default();
         *sum = sum.saturating_add(count);
     }
@@ -265,7 +269,7 @@ pub(crate) fn worst<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Validity {
 }
 
 pub(crate) fn to_tsv(rows: &[Row]) -> String {
-    rows.iter().map(|row| format!("{}\t{}\n", row.tier.name(), row.cells().join("\t"))).collect()
+    rows.iter().map(|row| format!("{}\t{}\n", row.part.name(), row.cells().join("\t"))).collect()
 }
 
 /// The distinct items, in the order of their first appearance.
@@ -279,10 +283,10 @@ pub(crate) fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<
     seen
 }
 
-/// Each tier that has rows, with its rows.
-pub(crate) fn by_tier(rows: &[Row]) -> Vec<(Tier, Vec<&Row>)> {
-    let tiers = distinct(rows.iter().map(|row| row.tier));
-    tiers.into_iter().map(|tier| (tier, rows.iter().filter(|row| row.tier == tier).collect())).collect()
+/// Each part that has rows, with its rows.
+pub(crate) fn by_part(rows: &[Row]) -> Vec<(Part, Vec<&Row>)> {
+    let parts = distinct(rows.iter().map(|row| row.part));
+    parts.into_iter().map(|part| (part, rows.iter().filter(|row| row.part == part).collect())).collect()
 }
 
 /// How often each verdict occurs: `118 valid, 3 unknown`.
@@ -291,11 +295,11 @@ pub(crate) fn tally(rows: &[&Row]) -> String {
     distinct(rows.iter().map(|row| row.verdict)).into_iter().map(count).collect::<Vec<_>>().join(", ")
 }
 
-/// A Markdown section for each tier, with a table of its rows. The contract's coverage gets one table for all local runs.
+/// A Markdown section for each part, with a table of its rows. The contract's coverage gets one table for all local runs.
 pub(crate) fn sections(rows: &[Row]) -> String {
     let mut text = String::new();
-    for (tier, rows) in by_tier(rows) {
-        let _ = write!(text, "\n## {}\n\n{}\n\n", tier.name(), tally(&rows));
+    for (part, rows) in by_part(rows) {
+        let _ = write!(text, "\n## {}\n\n{}\n\n", part.name(), tally(&rows));
         text += "| run | nemesis | nodes | seed | verdict | seconds | checks | note | command |\n";
         text += "|---|---|---|---|---|---|---|---|---|\n";
         for row in &rows {
@@ -308,8 +312,8 @@ pub(crate) fn sections(rows: &[Row]) -> String {
                 "| {what} | {nemesis} | {nodes} | {seed} | {verdict} | {seconds} | {checks} | {note} | {command} |"
             );
         }
-        if tier == Tier::Local {
-            let _ = write!(text, "\n### Contract coverage\n\n{}", coverage::table(&total_counts(tier, rows)));
+        if part == Part::Local {
+            let _ = write!(text, "\n### Contract coverage\n\n{}", coverage::table(&total_counts(part, rows)));
         }
     }
     text

@@ -18,7 +18,7 @@ pub(crate) struct BadInput(pub(crate) String);
 
 /// A group of tests that `tools/nightly` runs as a unit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Tier {
+pub(crate) enum Part {
     Test,
     Compatibility,
     Simulation,
@@ -33,50 +33,50 @@ pub(crate) enum Tier {
     Cost,
 }
 
-impl Tier {
-    /// The tiers that run real nodes.
-    pub(crate) const WITH_CLUSTER: [Tier; 2] = [Tier::Local, Tier::Jepsen];
+impl Part {
+    /// The parts that run real nodes.
+    pub(crate) const WITH_CLUSTER: [Part; 2] = [Part::Local, Part::Jepsen];
 
     /// In the order in which they run. Jepsen's acceptance runs come first.
-    pub(crate) const ALL: [Tier; 12] = [
-        Tier::Jepsen,
-        Tier::Local,
-        Tier::Simulation,
-        Tier::Test,
-        Tier::Mutants,
-        Tier::JepsenMutants,
-        Tier::Compatibility,
-        Tier::Maelstrom,
-        Tier::Cost,
-        Tier::CargoMutants,
-        Tier::Soak,
-        Tier::Fuzz,
+    pub(crate) const ALL: [Part; 12] = [
+        Part::Jepsen,
+        Part::Local,
+        Part::Simulation,
+        Part::Test,
+        Part::Mutants,
+        Part::JepsenMutants,
+        Part::Compatibility,
+        Part::Maelstrom,
+        Part::Cost,
+        Part::CargoMutants,
+        Part::Soak,
+        Part::Fuzz,
     ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Tier::Test => "test",
-            Tier::Compatibility => "compatibility",
-            Tier::Simulation => "simulation",
-            Tier::Local => "local",
-            Tier::Mutants => "mutants",
-            Tier::Maelstrom => "maelstrom",
-            Tier::Jepsen => "jepsen",
-            Tier::JepsenMutants => "jepsen-mutants",
-            Tier::CargoMutants => "cargo-mutants",
-            Tier::Soak => "soak",
-            Tier::Fuzz => "fuzz",
-            Tier::Cost => "cost",
+            Part::Test => "test",
+            Part::Compatibility => "compatibility",
+            Part::Simulation => "simulation",
+            Part::Local => "local",
+            Part::Mutants => "mutants",
+            Part::Maelstrom => "maelstrom",
+            Part::Jepsen => "jepsen",
+            Part::JepsenMutants => "jepsen-mutants",
+            Part::CargoMutants => "cargo-mutants",
+            Part::Soak => "soak",
+            Part::Fuzz => "fuzz",
+            Part::Cost => "cost",
         }
     }
 
-    pub(crate) fn parse(name: &str) -> Result<Tier, String> {
-        let tier = Tier::ALL.into_iter().find(|tier| tier.name() == name);
-        tier.ok_or_else(|| format!("no such tier; valid: {}", Tier::ALL.map(Tier::name).join(" ")))
+    pub(crate) fn parse(name: &str) -> Result<Part, String> {
+        let part = Part::ALL.into_iter().find(|part| part.name() == name);
+        part.ok_or_else(|| format!("no such part; valid: {}", Part::ALL.map(Part::name).join(" ")))
     }
 }
 
-/// The `number`-th of `count` parts, counted from 1.
+/// The `number`-th of `count` slices, counted from 1.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slice {
     pub(crate) number: usize,
@@ -97,18 +97,18 @@ impl Slice {
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_override_self = true)]
 pub(crate) struct Selection {
-    /// Only these workloads, in the tiers local and jepsen
+    /// Only these workloads, in the parts local and jepsen
     #[arg(long, value_delimiter = ',', value_parser = parse_workload)]
     pub(crate) workload: Vec<String>,
-    /// Only these nemeses, in the tiers local and jepsen
+    /// Only these nemeses, in the parts local and jepsen
     #[arg(long, value_delimiter = ',', value_parser = parse_nemesis)]
     pub(crate) nemesis: Vec<String>,
     /// Run every pair of workload and nemesis, not only those that the master seed selects
     #[arg(long)]
     pub(crate) full_matrix: bool,
-    /// Only the K-th of N parts of the tier jepsen
-    #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Slice::parse)]
-    pub(crate) part: Slice,
+    /// Only the K-th of N slices of Jepsen's runs
+    #[arg(long = "part", value_name = "K/N", default_value = "1/1", value_parser = Slice::parse)]
+    pub(crate) slice: Slice,
     /// Make the result unknown if anything is skipped. Naming a part also does that
     #[arg(long)]
     pub(crate) strict: bool,
@@ -118,9 +118,9 @@ pub(crate) struct Selection {
     /// The results of an earlier night. The summary then says what is new
     #[arg(long, value_name = "FOLDER")]
     pub(crate) previous: Option<PathBuf>,
-    /// The tiers to run
-    #[arg(value_parser = Tier::parse)]
-    pub(crate) tiers: Vec<Tier>,
+    /// The parts to run
+    #[arg(value_parser = Part::parse)]
+    pub(crate) parts: Vec<Part>,
 }
 
 impl Selection {
@@ -151,7 +151,7 @@ pub(crate) fn one_of(kind: &str, name: &str, valid: &[String]) -> Result<String,
     found.ok_or_else(|| format!("no {kind} is named {name}; valid: {}", valid.join(" ")))
 }
 
-/// Selects the default tiers and sizes.
+/// Selects the default parts and sizes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Purpose {
     /// Tests the packages with new seeds, and a rotating share of the sign-off's runs.
@@ -163,18 +163,18 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// The tiers that run if none is named. A sign-off requires all of its own.
-    pub(crate) fn tiers(self) -> impl Iterator<Item = Tier> {
-        Tier::ALL.into_iter().filter(move |tier| match tier {
-            Tier::Jepsen | Tier::Local | Tier::Simulation | Tier::JepsenMutants | Tier::Maelstrom => true,
-            Tier::Mutants | Tier::Compatibility => self != Purpose::Nightly,
-            Tier::Cost | Tier::CargoMutants | Tier::Soak | Tier::Fuzz => self == Purpose::Weekly,
-            Tier::Test => self == Purpose::Signoff,
+    /// The parts that run if none is named. A sign-off requires all of its own.
+    pub(crate) fn parts(self) -> impl Iterator<Item = Part> {
+        Part::ALL.into_iter().filter(move |part| match part {
+            Part::Jepsen | Part::Local | Part::Simulation | Part::JepsenMutants | Part::Maelstrom => true,
+            Part::Mutants | Part::Compatibility => self != Purpose::Nightly,
+            Part::Cost | Part::CargoMutants | Part::Soak | Part::Fuzz => self == Purpose::Weekly,
+            Part::Test => self == Purpose::Signoff,
         })
     }
 }
 
-/// The origin of the programs that the tiers `local` and `jepsen` test.
+/// The origin of the programs that the parts `local` and `jepsen` test.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Programs {
     /// `make build`.
@@ -217,7 +217,7 @@ pub(crate) struct Settings {
     pub(crate) long_limit: Option<u64>,
     /// Seconds of load in the weekly endurance run.
     pub(crate) endurance_limit: u64,
-    /// Concurrent runs of the tiers local and mutants.
+    /// Concurrent runs of the parts local and mutants.
     pub(crate) jobs: u64,
     /// The folder for the results.
     pub(crate) out: PathBuf,
@@ -267,15 +267,15 @@ impl Settings {
         )
     }
 
-    /// The command that repeats a whole tier.
-    pub(crate) fn command_of(&self, tier: Tier) -> String {
+    /// The command that repeats a whole part.
+    pub(crate) fn command_of(&self, part: Part) -> String {
         let target = match self.purpose {
             Purpose::Nightly => "nightly",
             Purpose::Weekly => "weekly",
             // A finished sign-off does not run again, so each repeat needs a new version.
             Purpose::Signoff => "signoff VERSION=repeat-$(date +%s)",
         };
-        format!("NIGHTLY_SEED={} make {target} ARGS={}", self.master_seed, tier.name())
+        format!("NIGHTLY_SEED={} make {target} ARGS={}", self.master_seed, part.name())
     }
 }
 

@@ -14,10 +14,10 @@ use gossip_check::report::stdout;
 
 use self::document::Document;
 use crate::environment::{self, Checkout, Facts};
+use crate::parts::Record;
 use crate::results::{self, Results};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{self, BadInput, Purpose, Selection, Settings};
-use crate::tiers::Record;
 use crate::{nightly, process};
 
 /// The command line of a sign-off.
@@ -85,8 +85,8 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Val
 
 /// Returns the folder of the results. If it has those of an interrupted run, that run is resumed.
 fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<PathBuf> {
-    if selection.tiers.is_empty() {
-        selection.tiers = Purpose::Signoff.tiers().collect();
+    if selection.parts.is_empty() {
+        selection.parts = Purpose::Signoff.parts().collect();
     }
     let mut settings = Settings::read(selection, out, Purpose::Signoff)?;
     let previous = nightly::read_previous(&settings.selection)?;

@@ -12,7 +12,7 @@ use crate::counts;
 use crate::environment::{self, Facts};
 use crate::programs::BEFORE_DIGEST;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::Part;
 
 const VALID: &str = "\
 **Valid** means that every required test ran at this commit and passed, and that every planted bug was caught. Required
@@ -73,8 +73,8 @@ impl Document<'_> {
     }
 
     /// The number of planted bugs that were caught, for example `20 of 21`.
-    fn caught(&self, tier: Tier) -> String {
-        let bugs = self.rows.iter().filter(|row| row.tier == tier && matches!(row.verdict, Verdict::Mutant(_)));
+    fn caught(&self, part: Part) -> String {
+        let bugs = self.rows.iter().filter(|row| row.part == part && matches!(row.verdict, Verdict::Mutant(_)));
         let caught = bugs.clone().filter(|row| row.verdict == Verdict::Mutant(Validity::True));
         match bugs.count() {
             0 => "not run".into(),
@@ -86,7 +86,7 @@ impl Document<'_> {
         rows::highest(count, self.rows).map_or("not measured".into(), |(ms, row)| {
             let seconds = ms as f64 / 1000.0;
             let verdict = row.verdict.word();
-            format!("{seconds:.1} s: {}, {} under {} ({verdict})", row.tier.name(), row.what, row.nemesis)
+            format!("{seconds:.1} s: {}, {} under {} ({verdict})", row.part.name(), row.what, row.nemesis)
         })
     }
 
@@ -96,15 +96,15 @@ impl Document<'_> {
     }
 
     fn runs(&self) -> String {
-        let runs = self.rows.iter().filter(|row| Tier::WITH_CLUSTER.contains(&row.tier) && !row.seed.is_empty());
+        let runs = self.rows.iter().filter(|row| Part::WITH_CLUSTER.contains(&row.part) && !row.seed.is_empty());
         let repeats: usize = runs.clone().map(Row::repeats).sum();
         format!("{}, and {repeats} more to repeat an unknown verdict", runs.count())
     }
 
-    fn shipped_settings(&self, tier: Tier) -> String {
-        let runs = self.rows.iter().filter(|row| row.tier == tier && !row.seed.is_empty());
+    fn shipped_settings(&self, part: Part) -> String {
+        let runs = self.rows.iter().filter(|row| row.part == part && !row.seed.is_empty());
         let shipped = runs.clone().filter(|row| row.has_shipped_settings());
-        format!("{} of {} in {}", shipped.count(), runs.count(), tier.name())
+        format!("{} of {} in {}", shipped.count(), runs.count(), part.name())
     }
 
     fn overview(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,7 +117,7 @@ impl Document<'_> {
         for name in [environment::COMMIT, environment::PROGRAMS, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
-        let seconds = Tier::ALL.into_iter().filter_map(|tier| self.facts.seconds(tier)).reduce(u64::saturating_add);
+        let seconds = Part::ALL.into_iter().filter_map(|part| self.facts.seconds(part)).reduce(u64::saturating_add);
         writeln!(f, "| running time | {} |", time(seconds))?;
         let interruptions = self.facts.values(environment::RESUMED).len();
         if interruptions > 0 {
@@ -127,14 +127,14 @@ impl Document<'_> {
             )?;
         }
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
-        let shipped = Tier::WITH_CLUSTER.map(|tier| self.shipped_settings(tier));
+        let shipped = Part::WITH_CLUSTER.map(|part| self.shipped_settings(part));
         writeln!(f, "| runs with shipped settings | {} |", shipped.join(", "))?;
         writeln!(f, "| longest outage with a healthy majority | {} |", self.longest_outage(counts::HEALTHY_OUTAGE_MS))?;
         writeln!(f, "| longest outage | {} |", self.longest_outage(counts::OUTAGE_MS))?;
-        let coverage = coverage::summary(&rows::total_counts(Tier::Local, self.rows));
+        let coverage = coverage::summary(&rows::total_counts(Part::Local, self.rows));
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
-        writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Tier::Mutants))?;
-        writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Tier::JepsenMutants))?;
+        writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Part::Mutants))?;
+        writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Part::JepsenMutants))?;
         writeln!(f, "\n{VALID}\n\n{SETTINGS}\n\n{OUTAGES}")
     }
 
@@ -143,7 +143,7 @@ impl Document<'_> {
         writeln!(f, "| guarantee | verdict | events, local tier | events, Jepsen | planted bugs that it caught |")?;
         writeln!(f, "|---|---|---|---|---|")?;
         for guarantee in guarantees::all() {
-            let [local, jepsen] = Tier::WITH_CLUSTER.map(|tier| guarantees::events(guarantee, tier, self.rows));
+            let [local, jepsen] = Part::WITH_CLUSTER.map(|part| guarantees::events(guarantee, part, self.rows));
             let bugs = guarantees::caught(guarantee, self.rows);
             let bugs = match bugs.len() {
                 0..=NAMED_BUGS => names(&bugs),
@@ -157,22 +157,22 @@ impl Document<'_> {
 
     fn faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n## Faults\n\n| tier | injected | substituted |\n|---|---|---|")?;
-        for tier in Tier::WITH_CLUSTER {
+        for part in Part::WITH_CLUSTER {
             let fault = |(name, count): (String, u64)| Some(format!("{} {count}", name.strip_prefix(counts::FAULT)?));
-            let injected: Vec<String> = rows::total_counts(tier, self.rows).into_iter().filter_map(fault).collect();
-            let of_tier = self.rows.iter().filter(|row| row.tier == tier);
-            let notes: Vec<&String> = of_tier.flat_map(|row| &row.substitutes).collect();
+            let injected: Vec<String> = rows::total_counts(part, self.rows).into_iter().filter_map(fault).collect();
+            let of_part = self.rows.iter().filter(|row| row.part == part);
+            let notes: Vec<&String> = of_part.flat_map(|row| &row.substitutes).collect();
             let with_runs = |note| format!("{note} (runs: {})", notes.iter().filter(|other| *other == note).count());
             let substituted: Vec<String> = rows::distinct(&notes).into_iter().map(with_runs).collect();
-            writeln!(f, "| {} | {} | {} |", tier.name(), names(&injected), names(&substituted))?;
+            writeln!(f, "| {} | {} | {} |", part.name(), names(&injected), names(&substituted))?;
         }
         Ok(())
     }
 
-    fn tiers(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\n## Summary\n\n| tier | rows | running time |\n|---|---|---|")?;
-        for (tier, rows) in rows::by_tier(self.rows) {
-            writeln!(f, "| {} | {} | {} |", tier.name(), rows::tally(&rows), time(self.facts.seconds(tier)))?;
+    fn parts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n## Summary\n\n| part | rows | running time |\n|---|---|---|")?;
+        for (part, rows) in rows::by_part(self.rows) {
+            writeln!(f, "| {} | {} | {} |", part.name(), rows::tally(&rows), time(self.facts.seconds(part)))?;
         }
         Ok(())
     }
@@ -212,7 +212,7 @@ impl fmt::Display for Document<'_> {
         self.guarantees(f)?;
         self.faults(f)?;
         f.write_str(&rows::list("Not tested", self.untested))?;
-        self.tiers(f)?;
+        self.parts(f)?;
         self.environment(f)?;
         // The release workflow truncates the release notes at this marker.
         writeln!(f, "\n<!-- rows -->\n")?;
@@ -220,7 +220,7 @@ impl fmt::Display for Document<'_> {
             f,
             "Each row below ends with the command that repeats it at this commit. Run it in the root of the checkout.\n\
              `NIGHTLY_SEED={} tools/signoff {}` repeats a sign-off's rows, given the same \
-             sizes, tiers and filters. `tools/nightly` repeats those of a nightly run.",
+             sizes, parts and filters. `tools/nightly` repeats those of a nightly run.",
             self.fact(environment::MASTER_SEED),
             self.version
         )?;

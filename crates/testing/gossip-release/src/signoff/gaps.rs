@@ -12,19 +12,19 @@ use crate::environment::{self, Facts};
 use crate::plan::{self, Run};
 use crate::programs;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{Purpose, Tier};
+use crate::settings::{Part, Purpose};
 use crate::suite::Suite;
 
 /// Returns one message for each missing test.
 pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
     let mut gaps = Vec::new();
     if !matches!(facts.values(environment::PROGRAMS)[..], [origin] if origin != programs::BUILT) {
-        gaps.push("the tiers local and jepsen did not test one archive from `make dist`".into());
+        gaps.push("the parts local and jepsen did not test one archive from `make dist`".into());
     }
-    for tier in Purpose::Signoff.tiers() {
-        let mut add = |text: String| gaps.push(format!("tier {}: {text}", tier.name()));
-        let of_tier = rows.iter().filter(|row| row.tier == tier);
-        let (skipped, ran): (Vec<&Row>, Vec<&Row>) = of_tier.partition(|row| row.verdict == Verdict::Skipped);
+    for part in Purpose::Signoff.parts() {
+        let mut add = |text: String| gaps.push(format!("part {}: {text}", part.name()));
+        let of_part = rows.iter().filter(|row| row.part == part);
+        let (skipped, ran): (Vec<&Row>, Vec<&Row>) = of_part.partition(|row| row.verdict == Verdict::Skipped);
         for row in &skipped {
             add(format!("{}, {}", format!("skipped {}", row.what).trim_end(), row.note));
         }
@@ -34,16 +34,16 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
             }
             continue;
         }
-        for (kind, names) in missing(tier, &ran)?.into_iter().filter(|(_, names)| !names.is_empty()) {
+        for (kind, names) in missing(part, &ran)?.into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
-        if Tier::WITH_CLUSTER.contains(&tier) {
-            let counts = rows::total_counts(tier, ran);
+        if Part::WITH_CLUSTER.contains(&part) {
+            let counts = rows::total_counts(part, ran);
             let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
-            let is_unchecked = |guarantee: &_| guarantees::events(*guarantee, tier, rows) == 0;
+            let is_unchecked = |guarantee: &_| guarantees::events(*guarantee, part, rows) == 0;
             let unchecked = guarantees::all().filter(is_unchecked).map(|guarantee| guarantee.id).collect();
             let mut lists: Vec<(&str, Vec<&str>)> = vec![("guarantees that no run checked under faults", unchecked)];
-            if tier == Tier::Local {
+            if part == Part::Local {
                 let unreached = Event::ALL.iter().map(|event| event.name()).filter(is_zero).collect();
                 lists.push(("rare events that no run reached", unreached));
                 lists.push(("RPCs and reasons that no run covered", coverage::missing(&counts)));
@@ -57,29 +57,29 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
 }
 
 /// The names of the required runs without a row, by kind.
-fn missing(tier: Tier, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>> {
+fn missing(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>> {
     let named =
         |names: Vec<String>| names.into_iter().filter(|name| rows.iter().all(|row| row.what != *name)).collect();
     let runs = |runs: &[Run], name: fn(&Run) -> String| -> Vec<String> {
         runs.iter().filter(|run| !rows.iter().any(|row| covers(row, run))).map(name).collect()
     };
-    Ok(match tier {
-        Tier::Test | Tier::Maelstrom | Tier::CargoMutants | Tier::Soak | Tier::Fuzz | Tier::Cost => Vec::new(),
-        Tier::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
-        Tier::Simulation => vec![
+    Ok(match part {
+        Part::Test | Part::Maelstrom | Part::CargoMutants | Part::Soak | Part::Fuzz | Part::Cost => Vec::new(),
+        Part::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
+        Part::Simulation => vec![
             ("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into())),
             ("sweeps", named(vec![plan::CLIENT_SIMULATION.into()])),
         ],
-        Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(Planted::label).collect()))],
-        Tier::JepsenMutants => {
+        Part::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(Planted::label).collect()))],
+        Part::JepsenMutants => {
             vec![("planted bugs", named(mutants::OF_PROPERTIES.iter().map(Planted::label).collect()))]
         }
-        Tier::Local | Tier::Jepsen => {
-            let acceptance_runs = if tier == Tier::Jepsen { &plan::acceptance_runs()[..] } else { &[] };
-            let Suite { workloads, mut nemeses } = plan::suite(tier)?;
+        Part::Local | Part::Jepsen => {
+            let acceptance_runs = if part == Part::Jepsen { &plan::acceptance_runs()[..] } else { &[] };
+            let Suite { workloads, mut nemeses } = plan::suite(part)?;
             nemeses.retain(|nemesis| rows.iter().all(|row| row.nemesis != *nemesis));
             let mut pairs = Vec::new();
-            for &(nemesis, nodes) in plan::main_nemeses(tier) {
+            for &(nemesis, nodes) in plan::main_nemeses(part) {
                 let required = workloads.iter().filter(|workload| plan::is_required(workload, nemesis));
                 pairs.extend(required.map(|workload| Run { nodes, ..Run::new(workload, &nemesis.name(), 1) }));
             }

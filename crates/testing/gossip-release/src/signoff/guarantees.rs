@@ -7,7 +7,7 @@ use gossip_harness::schedule::Nemesis;
 
 use crate::counts;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::Part;
 
 /// The eight main properties, the availability guarantees, and the remaining invariants.
 pub(super) fn all() -> impl Iterator<Item = Property> {
@@ -15,9 +15,9 @@ pub(super) fn all() -> impl Iterator<Item = Property> {
     Property::MAIN.into_iter().chain(others(Class::TimeBound)).chain(others(Class::Correctness))
 }
 
-/// The events in a tier's runs that had faults, and in which this guarantee passed.
-pub(super) fn events(guarantee: Property, tier: Tier, rows: &[Row]) -> u64 {
-    let runs = rows.iter().filter(|row| row.tier == tier && had_faults(row));
+/// The events in a part's runs that had faults, and in which this guarantee passed.
+pub(super) fn events(guarantee: Property, part: Part, rows: &[Row]) -> u64 {
+    let runs = rows.iter().filter(|row| row.part == part && had_faults(row));
     runs.filter_map(|row| passed_events(guarantee, row)).fold(0, u64::saturating_add)
 }
 
@@ -25,13 +25,13 @@ pub(super) fn events(guarantee: Property, tier: Tier, rows: &[Row]) -> u64 {
 pub(super) fn verdict(guarantee: Property, rows: &[Row]) -> &'static str {
     let is_violated = |row: &Row| matches!(row.verdict, Verdict::Test(_)) && failed_in(guarantee, row);
     let is_undecided = |row: &Row| {
-        Tier::WITH_CLUSTER.contains(&row.tier) && row.is_problem() && passed_events(guarantee, row).is_none()
+        Part::WITH_CLUSTER.contains(&row.part) && row.is_problem() && passed_events(guarantee, row).is_none()
     };
     if rows.iter().any(is_violated) {
         "**FAIL**"
     } else if rows.iter().any(is_undecided) {
         "**UNKNOWN**"
-    } else if Tier::WITH_CLUSTER.iter().all(|tier| events(guarantee, *tier, rows) == 0) {
+    } else if Part::WITH_CLUSTER.iter().all(|part| events(guarantee, *part, rows) == 0) {
         "**not checked**"
     } else {
         "PASS"

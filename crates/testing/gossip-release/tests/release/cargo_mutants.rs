@@ -1,4 +1,4 @@
-//! The tier `cargo-mutants`, with a stub of the tool.
+//! The part `cargo-mutants`, with a stub of the tool.
 
 use crate::checkout::Checkout;
 
@@ -64,7 +64,7 @@ fn a_survivor_fails_only_if_it_was_caught_before() {
 fn a_sample_without_a_caught_mutation_or_without_results_is_unknown() {
     let survivors = checkout("missed.txt");
     survivors.expect(2, "tools/nightly cargo-mutants");
-    survivors.assert_row("cargo-mutants|entire tier|*|no mutation was caught*");
+    survivors.assert_row("cargo-mutants|entire part|*|no mutation was caught*");
     let untried = checkout("/dev/null");
     untried.expect(2, "tools/nightly cargo-mutants");
     untried.assert_row("cargo-mutants|remaining tests|*|only 0 of 9 have a result|*");

@@ -45,7 +45,7 @@ impl Checkout {
         for name in ["cargo", "rustc", "java", "lein", "gnuplot", "docker"] {
             checkout.script(&format!("path/{name}"), "echo stub 1.0");
         }
-        // A wrapper, because the tiers compute this file's digest.
+        // A wrapper, because the parts compute this file's digest.
         checkout.script("target/release/gossipctl", &format!("exec '{}' \"$@\"", program("gossipctl").display()));
         checkout.script("tools/build-released", "true");
         checkout.script("target/client-sim/release/gossip-client-sim", "true");

@@ -11,7 +11,7 @@ fn a_night_keeps_its_exit_code_and_is_compared_with_the_last() {
         checkout.expect(code, "GITHUB_STEP_SUMMARY=summary tools/ci nightly jepsen --workload lock --nemesis none");
     }
     assert_line(&checkout.read("summary"), "- new failure: INVALID: jepsen, lock: none *");
-    checkout.expect(254, "GITHUB_STEP_SUMMARY=refused tools/ci nightly no-such-tier");
+    checkout.expect(254, "GITHUB_STEP_SUMMARY=refused tools/ci nightly no-such-part");
     assert!(checkout.read("refused").starts_with("The tests have no results (exit 254)."));
 }
 

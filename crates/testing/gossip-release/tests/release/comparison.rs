@@ -17,10 +17,10 @@ fn the_summary_lists_only_what_is_new() {
     checkout.expect(0, NIGHT);
     for (answer, code, line) in [
         (pass(), 0, NOTHING),
-        (outage(1.0), 0, "- not compared: tier jepsen measured no outage with a healthy majority then"),
+        (outage(1.0), 0, "- not compared: part jepsen measured no outage with a healthy majority then"),
         (outage(1.4), 0, NOTHING),
         (outage(2.5), 0, "- longer outage with a healthy majority: 2500 ms, up from 1400 ms: jepsen, lock under *"),
-        (unchecked, 0, "- lost coverage: tier jepsen: S1"),
+        (unchecked, 0, "- lost coverage: part jepsen: S1"),
         (violation(&["S1"]), 1, "- new failure: INVALID: jepsen, lock: combined (violated: S1)"),
         (violation(&["S1"]), 1, NOTHING),
         (violation(&["S2"]), 1, "- new failure: * (violated: S2)"),
@@ -30,5 +30,5 @@ fn the_summary_lists_only_what_is_new() {
         assert_line(&checkout.read("out/summary.md"), line);
     }
     checkout.script("path/docker", "false");
-    assert_line(&checkout.expect(2, &format!("{NIGHT} --previous out")), "- lost coverage: tier jepsen did not run");
+    assert_line(&checkout.expect(2, &format!("{NIGHT} --previous out")), "- lost coverage: part jepsen did not run");
 }

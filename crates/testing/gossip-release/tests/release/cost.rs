@@ -1,4 +1,4 @@
-//! The tier `cost`, with a stub of the benchmark.
+//! The part `cost`, with a stub of the benchmark.
 
 use crate::checkout::{Checkout, assert_line};
 
@@ -9,7 +9,7 @@ fn measure(checkout: &Checkout, value: f64, exit: u8) {
 }
 
 #[test]
-fn a_rise_fails_the_tier_and_a_missing_measurement_is_unknown() {
+fn a_rise_fails_the_part_and_a_missing_measurement_is_unknown() {
     let checkout = Checkout::new();
     for (value, exit, code) in [(105.0, 0, 0), (100.0, 1, 1), (100.0, 3, 2), (106.0, 0, 1), (106.5, 1, 1)] {
         measure(&checkout, value, exit);

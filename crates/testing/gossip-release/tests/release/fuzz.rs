@@ -1,4 +1,4 @@
-//! The tier `fuzz`, with a stub of its script.
+//! The part `fuzz`, with a stub of its script.
 
 use crate::checkout::Checkout;
 

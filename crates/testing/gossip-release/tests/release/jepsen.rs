@@ -1,4 +1,4 @@
-//! Tests of the nightly tiers `jepsen` and `jepsen-mutants`.
+//! Tests of the nightly parts `jepsen` and `jepsen-mutants`.
 
 use gossip_check::judge::Validity;
 use gossip_harness::result::RunResult;
@@ -161,7 +161,7 @@ fn a_nightly_that_is_killed_does_not_leave_a_valid_summary() {
 
 #[test]
 #[ignore = "slow"]
-fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
+fn the_slices_add_up_to_the_whole_with_the_same_seeds() {
     let checkout = checkout();
     checkout.expect(0, "tools/nightly --weekly jepsen");
     checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 120 *");
@@ -198,7 +198,7 @@ fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs
 }
 
 #[test]
-fn variables_cannot_redirect_a_tier_to_other_binaries() {
+fn variables_cannot_redirect_a_part_to_other_binaries() {
     let checkout = checkout();
     prepare(
         &checkout,
@@ -218,7 +218,7 @@ fn a_checkout_that_changes_during_the_run_is_unknown() {
 fn bad_arguments_exit_with_254_and_a_failed_build_with_255() {
     let checkout = checkout();
     for (command, message) in [
-        ("tools/nightly jepzen", "no such tier"),
+        ("tools/nightly jepzen", "no such part"),
         ("tools/nightly --workload three jepsen", "no workload is named three; valid: "),
         ("tools/nightly --nemesis '' jepsen", "no nemesis is named"),
         ("tools/nightly --previous nowhere", "--previous nowhere: no nightly results"),
@@ -331,7 +331,7 @@ fn nightly_fails_for_a_missed_bug_and_is_unknown_without_a_build() {
     assert!(checkout.path("out/jepsen-mutants/table.md").exists());
     checkout.script("tools/build-mutants", "exit 101");
     checkout.expect(2, "tools/nightly jepsen-mutants");
-    checkout.assert_row("jepsen-mutants|entire tier|*|unknown|#|-|the build with planted bugs failed|*");
+    checkout.assert_row("jepsen-mutants|entire part|*|unknown|#|-|the build with planted bugs failed|*");
     checkout.expect(255, "tools/jepsen-mutants");
     assert!(checkout.path("target/jepsen-mutants/table.md").exists());
 }

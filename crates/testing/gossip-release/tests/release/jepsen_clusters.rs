@@ -1,4 +1,4 @@
-//! Tests of how the Jepsen tiers use several clusters, each with one JVM.
+//! Tests of how the Jepsen parts use several clusters, each with one JVM.
 
 use gossip_check::judge::Validity;
 use gossip_harness::mutants;

@@ -1,4 +1,4 @@
-//! `make verify`, `test-all`, `mutants` and their tiers, with the real `gossip-verify` and nodes that cannot start.
+//! `make verify`, `test-all`, `mutants` and their parts, with the real `gossip-verify` and nodes that cannot start.
 
 use gossip_harness::result::RunResult;
 
@@ -79,7 +79,7 @@ fn the_local_tier_includes_tls_an_upgrade_and_long_faults() {
     let document = checkout.read("signoff-1.md");
     assert!(!document.contains("tests of TLS"), "{document}");
     assert!(!document.contains("full-lifecycle combined"), "{document}");
-    assert_line(&document, "- tier local: * pairs of workload and nemesis without a run: *lock combined*");
+    assert_line(&document, "- part local: * pairs of workload and nemesis without a run: *lock combined*");
 
     checkout.script("tools/build-released", "exit 101");
     checkout.expect(2, "tools/nightly local --nemesis upgrade");

@@ -1,4 +1,4 @@
-//! `make maelstrom` and its tier, with the real script and the real report. A stub writes Maelstrom's files.
+//! `make maelstrom` and its part, with the real script and the real report. A stub writes Maelstrom's files.
 
 use crate::checkout::{Checkout, assert_line};
 
@@ -65,7 +65,7 @@ fn an_interrupt_also_cancels_the_later_runs() {
 }
 
 #[test]
-fn a_missing_maelstrom_is_unknown_if_the_tier_was_named() {
+fn a_missing_maelstrom_is_unknown_if_the_part_was_named() {
     let checkout = Checkout::new();
     checkout.expect(2, "MAELSTROM=/missing tools/nightly maelstrom");
     checkout.assert_row("maelstrom|-|-|-|-|skipped|*");

@@ -47,8 +47,8 @@ fn workloads_and_nemeses_in_clojure_alone_are_run_and_required() {
     checkout.expect(0, "tools/nightly jepsen --nemesis deep-freeze");
     assert_eq!(calls(&checkout, "deep-freeze"), 2);
     checkout.expect(2, "tools/signoff 1 jepsen --workload car-park --nemesis none");
-    assert_line(&checkout.read("signoff-1.md"), "- tier jepsen: * without a run: *car-park combined");
-    assert_line(&checkout.read("signoff-1.md"), "- tier jepsen: * nemeses without a run: *deep-freeze");
+    assert_line(&checkout.read("signoff-1.md"), "- part jepsen: * without a run: *car-park combined");
+    assert_line(&checkout.read("signoff-1.md"), "- part jepsen: * nemeses without a run: *deep-freeze");
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn thorough_run() -> RunResult {
 const VERIFY: &str = r#"printf '{"runs": [{"seed": 1, "verdict": "PASS", "why": "", "reproduction": "%s", "result": %s}]}' \
     "$*" "$(<local.json)" >"${!#}""#;
 
-/// A checkout whose folder `all` has passing rows of every tier.
+/// A checkout whose folder `all` has passing rows of every part.
 ///
 /// Those of the planned runs and of Jepsen's planted bugs come from a sign-off with stubs. The others are written here.
 /// It has no list of steps, so that tests can remove rows.
@@ -47,14 +47,14 @@ fn passed() -> Checkout {
     for entry in coverage::missing(&Default::default()) {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {entry} 2\t-\t{entry}\n").repeat(2);
     }
-    let mut add = |tier, what, verdict| rows += &format!("{tier}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
-    for (tier, names) in [
+    let mut add = |part, what, verdict| rows += &format!("{part}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
+    for (part, names) in [
         ("test", &["make test"][..]),
         ("compatibility", &["contract", "api"]),
         ("simulation", &["level 1", "level 2", "level 3", "sim-client"]),
         ("maelstrom", &["echo"]),
     ] {
-        names.iter().for_each(|name| add(tier, *name, "valid"));
+        names.iter().for_each(|name| add(part, *name, "valid"));
     }
     mutants::ALL.iter().for_each(|bug| add("mutants", bug.name, "caught"));
     checkout.write("all/rows.tsv", &rows);
@@ -78,7 +78,7 @@ fn a_sign_off_with_every_run_is_valid() {
         "| Linearizability (L) | PASS | * | stale-read |",
         "| Exactly-once commit (S9) | PASS | * | scan-resumes-one-key-late |",
         "- caught: jepsen-mutants, fences:fence-unchecked: * (repeated after an unknown verdict (starved); *",
-        "- These tiers: cost, cargo-mutants, soak, fuzz.",
+        "- These parts: cost, cargo-mutants, soak, fuzz.",
         "| java in control | openjdk 21.0 |",
         "| test | 1 valid | not measured |",
         "| LockService/Lock | 4 | - |",
@@ -100,42 +100,42 @@ fn a_sign_off_with_every_run_is_valid() {
 fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
     let checkout = passed();
     for (edit, code, line) in [
-        (r"/^local\t/d", 2, "- tier local: not run"),
-        (r"/^compatibility\tapi/d", 2, "- tier compatibility: 1 checks without a run: api"),
-        (r"/guard-lost/d", 2, "- tier local: rare events that no run reached: guard-lost"),
+        (r"/^local\t/d", 2, "- part local: not run"),
+        (r"/^compatibility\tapi/d", 2, "- part compatibility: 1 checks without a run: api"),
+        (r"/guard-lost/d", 2, "- part local: rare events that no run reached: guard-lost"),
         (
             r"/WatchRun\|NOT_OWNER/d",
             2,
-            "- tier local: RPCs and reasons that no run covered: RunService/WatchRun, NOT_OWNER",
+            "- part local: RPCs and reasons that no run covered: RunService/WatchRun, NOT_OWNER",
         ),
-        (r"/^jepsen/s/passed:secrets 7, //", 2, "- tier jepsen: guarantees that no run checked under faults: secrets"),
-        (r"/^local/s/fault:kill 3, //", 2, "- tier local: guarantees that no run checked under faults: *"),
-        (r"/^jepsen/s/ --long-faults//", 2, "- tier jepsen: 1 tests of *: asymmetric-partition partition-asymmetric"),
-        (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
+        (r"/^jepsen/s/passed:secrets 7, //", 2, "- part jepsen: guarantees that no run checked under faults: secrets"),
+        (r"/^local/s/fault:kill 3, //", 2, "- part local: guarantees that no run checked under faults: *"),
+        (r"/^jepsen/s/ --long-faults//", 2, "- part jepsen: 1 tests of *: asymmetric-partition partition-asymmetric"),
+        (r"/level 3/d", 2, "- part simulation: 1 levels without a run: level 3"),
         (
             r"/^jepsen\tprocess-pause\tclock-skew\t/d",
             2,
-            "- tier jepsen: 1 pairs of * without a run: process-pause clock-skew",
+            "- part jepsen: 1 pairs of * without a run: process-pause clock-skew",
         ),
-        (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- tier jepsen: 1 nemeses without a run: slow-disk"),
-        (r"/^local\t.*\tpartition-ring\t5/d", 2, "- tier local: 1 nemeses without a run: partition-ring"),
-        (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- tier local: 1 pairs of *: full-lifecycle combined"),
-        (r"/^jepsen\t.*--tls/d", 2, "- tier jepsen: 1 tests of TLS*: full-lifecycle combined with TLS"),
-        (r"/^local\t.*upgrade/d", 2, "- tier local: 1 tests of TLS*: full-lifecycle upgrade"),
+        (r"/^jepsen\t.*\tslow-disk\t/d", 2, "- part jepsen: 1 nemeses without a run: slow-disk"),
+        (r"/^local\t.*\tpartition-ring\t5/d", 2, "- part local: 1 nemeses without a run: partition-ring"),
+        (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- part local: 1 pairs of *: full-lifecycle combined"),
+        (r"/^jepsen\t.*--tls/d", 2, "- part jepsen: 1 tests of TLS*: full-lifecycle combined with TLS"),
+        (r"/^local\t.*upgrade/d", 2, "- part local: 1 tests of TLS*: full-lifecycle upgrade"),
         (
             r"s/limit 300/limit 299/",
             2,
-            "- tier jepsen: 1 acceptance tests *: full-lifecycle combined on 5 nodes for 300 s",
+            "- part jepsen: 1 acceptance tests *: full-lifecycle combined on 5 nodes for 300 s",
         ),
-        (r"/^mutants\tscan-walks-by-names/d", 2, "- tier mutants: 1 planted bugs without a run: scan-walks-by-names"),
-        (r"/^jepsen-mutants\tfences/d", 2, "- tier jepsen-mutants: 1 planted bugs without a run: fences:*"),
-        (r"/^test/{p;s/make test/lint/;s/valid/skipped/}", 2, "- tier test: skipped lint, *"),
-        (r"/^maelstrom/s/valid/skipped/", 2, "- tier maelstrom: skipped *"),
-        (r"s/ --node-flags=//", 2, "- tier jepsen: 3 acceptance tests without a run: *"),
-        (r"s/concurrency 20/concurrency 2/", 2, "- tier jepsen: 1 acceptance tests without a run: *"),
-        (r"s,^programs.*,programs\ttarget/release,", 2, "- the tiers local and jepsen did not test one archive *"),
-        (r"/^programs/{p;s/$/0/}", 2, "- the tiers local and jepsen did not test one archive *"),
-        (r"/sim-client/d", 2, "- tier simulation: 1 sweeps without a run: sim-client"),
+        (r"/^mutants\tscan-walks-by-names/d", 2, "- part mutants: 1 planted bugs without a run: scan-walks-by-names"),
+        (r"/^jepsen-mutants\tfences/d", 2, "- part jepsen-mutants: 1 planted bugs without a run: fences:*"),
+        (r"/^test/{p;s/make test/lint/;s/valid/skipped/}", 2, "- part test: skipped lint, *"),
+        (r"/^maelstrom/s/valid/skipped/", 2, "- part maelstrom: skipped *"),
+        (r"s/ --node-flags=//", 2, "- part jepsen: 3 acceptance tests without a run: *"),
+        (r"s/concurrency 20/concurrency 2/", 2, "- part jepsen: 1 acceptance tests without a run: *"),
+        (r"s,^programs.*,programs\ttarget/release,", 2, "- the parts local and jepsen did not test one archive *"),
+        (r"/^programs/{p;s/$/0/}", 2, "- the parts local and jepsen did not test one archive *"),
+        (r"/sim-client/d", 2, "- part simulation: 1 sweeps without a run: sim-client"),
         (r"/^ended/d", 2, "- edited: nightly did not finish there"),
         (r"/^test/s/valid/valld/", 2, "- unknown: test, make test"),
         (r"/^test/s/valid/INVALID/", 1, "- INVALID: test, make test"),
@@ -151,7 +151,7 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
 }
 
 #[test]
-fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
+fn a_sign_off_runs_every_part_and_names_those_that_were_skipped() {
     let checkout = Checkout::new();
     checkout.script("path/docker", "exit 1");
     for name in ["tools/test", "tools/mutants", "target/release/gossip-sim", "target/release/gossip-verify"] {
@@ -160,9 +160,9 @@ fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
     checkout.expect(2, "MAELSTROM=/missing tools/signoff 1");
     let document = checkout.read("signoff-1.md");
     assert!(!document.contains(": not run"), "{document}");
-    assert_line(&document, "- tier jepsen: skipped, Docker is not available");
-    assert_line(&document, "- tier jepsen-mutants: skipped, *");
-    assert_line(&document, "- tier maelstrom: skipped, *");
+    assert_line(&document, "- part jepsen: skipped, Docker is not available");
+    assert_line(&document, "- part jepsen-mutants: skipped, *");
+    assert_line(&document, "- part maelstrom: skipped, *");
     assert_line(&document, "| sizes | * acceptance runs up to 300 s |");
 }
 
@@ -171,7 +171,7 @@ fn a_sign_off_without_the_long_runs_is_unknown() {
     let checkout = jepsen_stub::checkout();
     checkout.expect(2, "NIGHTLY_LONG_LIMIT= tools/signoff 1 jepsen");
     let document = checkout.read("signoff-1.md");
-    assert_line(&document, "- tier jepsen: 3 acceptance tests without a run: *");
+    assert_line(&document, "- part jepsen: 3 acceptance tests without a run: *");
     assert_line(&document, "| planted bugs caught, Jepsen tier | not run |");
 }
 
@@ -307,7 +307,7 @@ fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
         }
         checkout.script("path/gnuplot", "echo gnuplot 99.1");
         let output = checkout.expect(final_code, &format!("NIGHTLY_SEED= {signoff}"));
-        assert_line(&output, "step 2 of 3; this tier needs about 1m more");
+        assert_line(&output, "step 2 of 3; this part needs about 1m more");
         assert_eq!(["none", "membership", "flaky-links"].map(|nemesis| calls(&checkout, nemesis)), [1, 2, 1]);
         assert_line(&document(&checkout), "| master seed | 7 |");
         assert_line(&document(&checkout), "| interruptions | 1; *");

@@ -1,4 +1,4 @@
-//! `make sim` and the tier `simulation`, with the real simulator.
+//! `make sim` and the part `simulation`, with the real simulator.
 
 use crate::checkout::{Checkout, assert_line, program};
 
@@ -46,7 +46,7 @@ fn a_failing_exit_code_counts_even_if_the_result_shows_no_failure() {
     shorten(&checkout, "\"$@\" --unjudged", "exit 1");
     checkout.expect(1, "tools/nightly simulation");
     checkout
-        .assert_row("simulation|entire tier|-|-|-|INVALID|#|-|exit 1, although no test result explains this exit code; see simulation-1.log|*");
+        .assert_row("simulation|entire part|-|-|-|INVALID|#|-|exit 1, although no test result explains this exit code; see simulation-1.log|*");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The tier `soak`, with a stub of the benchmark.
+//! The part `soak`, with a stub of the benchmark.
 
 use crate::checkout::Checkout;
 

@@ -1,4 +1,4 @@
-//! The steps of `tools/test`, and the tiers `test` and `compatibility`.
+//! The steps of `tools/test`, and the parts `test` and `compatibility`.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ fn step_names(checkout: &Checkout) -> Vec<String> {
 }
 
 #[test]
-fn a_failed_step_fails_the_tests_and_the_tier() {
+fn a_failed_step_fails_the_tests_and_the_part() {
     let checkout = with_steps(r#"step 'a "quoted\" name' false; step second true"#);
     checkout.expect(2, "make test");
     checkout.expect(1, "tools/nightly test");
@@ -53,7 +53,7 @@ fn a_failed_step_fails_the_tests_and_the_tier() {
 }
 
 #[test]
-fn a_skipped_step_fails_strict_mode_and_makes_the_tier_unknown() {
+fn a_skipped_step_fails_strict_mode_and_makes_the_part_unknown() {
     let checkout = with_steps("step first true; skip lint 'no linter'");
     checkout.expect(0, "make test");
     checkout.expect(2, "make test ARGS=--strict");
@@ -133,7 +133,7 @@ fn the_tests_use_the_development_build() {
 }
 
 #[test]
-fn the_compatibility_tier_has_the_verdict_of_each_check() {
+fn the_compatibility_part_has_the_verdict_of_each_check() {
     let checkout = Checkout::new();
     assert!(checkout.expect(2, "tools/nightly compatibility").contains("is not in this clone"));
     checkout.assert_row("compatibility|contract|*|skipped|*");

@@ -1,4 +1,4 @@
-//! Builds the last release, for the tiers that run it.
+//! Builds the last release, for the parts that run it.
 
 use std::fs;
 

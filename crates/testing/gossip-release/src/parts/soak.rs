@@ -1,4 +1,4 @@
-//! The tier `soak`: an hour of steady load, during which the nodes' memory must not grow.
+//! The part `soak`: an hour of steady load, during which the nodes' memory must not grow.
 
 use std::time::Instant;
 
@@ -7,7 +7,7 @@ use gossip_check::judge::Validity;
 
 use super::record::Record;
 use crate::rows::{Row, Verdict};
-use crate::settings::{self, Tier};
+use crate::settings::{self, Part};
 use crate::{process, programs};
 
 const PROGRAM: &str = "target/release/gossip-bench";
@@ -26,6 +26,6 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     record.add(Row {
         seconds: Some(started.elapsed().as_secs()),
         command: format!("{PROGRAM} {}", options.join(" ")),
-        ..Row::new(Tier::Soak, "soak", Verdict::Test(exit.status()), note)
+        ..Row::new(Part::Soak, "soak", Verdict::Test(exit.status()), note)
     })
 }

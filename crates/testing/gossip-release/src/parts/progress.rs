@@ -1,4 +1,4 @@
-//! Estimates the time that a tier's remaining steps need.
+//! Estimates the time that a part's remaining steps need.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ impl Progress {
         if !process::is_interrupted() {
             let number = self.total - self.remaining.len();
             let time = humantime::format_duration(self.time_left(self.started.elapsed()));
-            stdout::line(format_args!("step {number} of {}; this tier needs about {time} more", self.total));
+            stdout::line(format_args!("step {number} of {}; this part needs about {time} more", self.total));
         }
     }
 

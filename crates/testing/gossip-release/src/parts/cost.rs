@@ -1,4 +1,4 @@
-//! The tier `cost`: counts the work of the nodes, and compares it with the last release.
+//! The part `cost`: counts the work of the nodes, and compares it with the last release.
 
 use anyhow::Result;
 use gossip_check::judge::Validity;
@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::record::Record;
 use super::released;
 use crate::rows::{Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::Part;
 use crate::{counts, plan, process, programs};
 
 const PROGRAM: &str = "target/release/gossip-bench";
@@ -26,7 +26,7 @@ struct Cost {
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     if process::output(process::command("valgrind").arg("--version")).is_none() {
-        return record.add(Row::new(Tier::Cost, "", Verdict::Skipped, "valgrind is not installed"));
+        return record.add(Row::new(Part::Cost, "", Verdict::Skipped, "valgrind is not installed"));
     }
     programs::build("gossip-bench")?;
     released::build(record)?;
@@ -35,15 +35,15 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     command.args(OPTIONS).arg("--cost-json").arg(&file);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
     let rows = process::read_result(&file).map(|costs: Vec<Cost>| costs.into_iter().map(row).collect());
-    record.add_result(Tier::Cost, exit, LOG, rows)
+    record.add_result(Part::Cost, exit, LOG, rows)
 }
 
 fn row(Cost { name, value, last_release }: Cost) -> Row {
     let row = if value > last_release * MAX_RATIO {
         let note = format!("{:.1} % above the last release", (value / last_release - 1.0) * 100.0);
-        Row::new(Tier::Cost, &name, Verdict::Test(Validity::False), note)
+        Row::new(Part::Cost, &name, Verdict::Test(Validity::False), note)
     } else {
-        Row::new(Tier::Cost, &name, Verdict::Test(Validity::True), "")
+        Row::new(Part::Cost, &name, Verdict::Test(Validity::True), "")
     };
     Row {
         checks: format!("{} {value}, last-release {last_release}", counts::COST),

@@ -1,4 +1,4 @@
-//! The tier `fuzz`: every fuzz target, under caps on time and memory.
+//! The part `fuzz`: every fuzz target, under caps on time and memory.
 
 use std::time::Instant;
 
@@ -8,7 +8,7 @@ use gossip_check::judge::Validity;
 use super::record::Record;
 use crate::process;
 use crate::rows::{Row, Verdict};
-use crate::settings::{self, Tier};
+use crate::settings::{self, Part};
 
 const LOG: &str = "fuzz.log";
 
@@ -23,6 +23,6 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     record.add(Row {
         seconds: Some(started.elapsed().as_secs()),
         command: format!("FUZZ_SECONDS={seconds} FUZZ_SEED={seed} tools/fuzz"),
-        ..Row::new(Tier::Fuzz, "fuzz", Verdict::Test(exit.status()), note)
+        ..Row::new(Part::Fuzz, "fuzz", Verdict::Test(exit.status()), note)
     })
 }

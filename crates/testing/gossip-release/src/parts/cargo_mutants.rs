@@ -1,6 +1,6 @@
-//! The tier `cargo-mutants`: evaluates the tests on a seeded random sample of generated mutations.
+//! The part `cargo-mutants`: evaluates the tests on a seeded random sample of generated mutations.
 //!
-//! Most samples contain a mutation that no test catches. So a survivor is reported, but fails the tier only if it was caught before.
+//! Most samples contain a mutation that no test catches. So a survivor is reported, but fails the part only if it was caught before.
 
 mod history;
 
@@ -12,7 +12,7 @@ use gossip_check::judge::Validity;
 use self::history::History;
 use super::record::{Record, missing_runs};
 use crate::rows::{Row, Verdict};
-use crate::settings::{self, Tier};
+use crate::settings::{self, Part};
 use crate::{plan, process};
 
 const PROGRAM: &str = "cargo-mutants";
@@ -40,7 +40,7 @@ const OUTCOMES: [(&str, Outcome); 4] = [
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     if process::output(process::command(PROGRAM).args(["mutants", "--version"])).is_none() {
-        return record.add(Row::new(Tier::CargoMutants, "", Verdict::Skipped, "cargo-mutants is not installed"));
+        return record.add(Row::new(Part::CargoMutants, "", Verdict::Skipped, "cargo-mutants is not installed"));
     }
     let seed = &record.settings.master_seed;
     let list = process::command(PROGRAM).args(OPTIONS).args(["--list", "--colors=never"]).output()?;
@@ -75,14 +75,14 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
             rows.push(Row {
                 seed: seed.clone(),
                 command: format!("NIGHTLY_SEED={seed} make nightly ARGS={PROGRAM}"),
-                ..Row::new(Tier::CargoMutants, name, verdict, note)
+                ..Row::new(Part::CargoMutants, name, verdict, note)
             });
         }
     }
     let any_compiled = outcomes.iter().any(|outcome| *outcome != Outcome::Unviable);
     ensure!(any_compiled || rows.is_empty(), "no mutation compiled, so no test was run; see {LOG}");
     // If the tests fail without a mutation, no mutation is tried.
-    rows.extend(missing_runs(Tier::CargoMutants, sample.len(), rows.len()));
+    rows.extend(missing_runs(Part::CargoMutants, sample.len(), rows.len()));
     rows.into_iter().try_for_each(|row| record.add(row))?;
     history.save()?;
     let any_caught = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Caught | Outcome::Timeout));

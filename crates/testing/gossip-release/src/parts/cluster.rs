@@ -1,4 +1,4 @@
-//! Executes the plan of a tier that runs real nodes: `local` or `jepsen`.
+//! Executes the plan of a part that runs real nodes: `local` or `jepsen`.
 
 use std::time::Instant;
 
@@ -9,28 +9,28 @@ use super::released;
 use crate::plan::{self, Run};
 use crate::programs;
 use crate::rows::Row;
-use crate::settings::Tier;
+use crate::settings::Part;
 
 /// Each run is a step, so that it can be repeated and resumed on its own.
 pub(super) fn run_plan<W: Send>(
-    tier: Tier,
+    part: Part,
     record: &mut Record<'_>,
     workers: &mut [W],
     execute: impl Fn(&mut W, &Run) -> Row + Sync,
 ) -> Result<()> {
-    let runs = plan::runs(tier, record.settings)?;
+    let runs = plan::runs(part, record.settings)?;
     // The build comes before all runs, because it would starve them.
     let built = if runs.iter().any(Run::is_upgrade) { released::build(record) } else { Ok(()) };
     let tested = &record.settings.programs;
     let digests = programs::facts(tested);
     record.facts.0.extend(digests.clone());
 
-    let steps = runs.into_iter().map(|run| (format!("{}-{}", tier.name(), run.key().join("-")), run)).collect();
+    let steps = runs.into_iter().map(|run| (format!("{}-{}", part.name(), run.key().join("-")), run)).collect();
     let length = |run: &Run| run.seconds;
     record.steps_on(workers, steps, length, |worker, run| {
         let started = Instant::now();
         let row = match &built {
-            Err(error) if run.is_upgrade() => Row::unknown(tier, &run.workload, format!("{error:#}")),
+            Err(error) if run.is_upgrade() => Row::unknown(part, &run.workload, format!("{error:#}")),
             _ => execute(worker, &run),
         };
         Row { nemesis: run.nemesis, nodes: run.nodes.to_string(), seconds: Some(started.elapsed().as_secs()), ..row }

@@ -6,7 +6,7 @@ use gossip_check::judge::Validity;
 use super::record::{Record, missing_runs};
 use crate::jepsen_mutants::{CONTROL, KNOWN_SEED, PROPERTIES, Search, Searcher, Searches};
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{self, Purpose, Tier};
+use crate::settings::{self, Part, Purpose};
 use crate::{counts, process};
 
 const LOCAL_OPTIONS: [&str; 4] = ["--time-limit", "15", "--tries", "6"];
@@ -20,8 +20,8 @@ pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
     command.args(LOCAL_OPTIONS).args(["--jobs", &record.settings.jobs.to_string()]).arg("--result-file").arg(&file);
     let exit = process::run_logged(command, &record.new_path("mutants.log")?)?;
     let repeat = format!("tools/mutants {} --only", LOCAL_OPTIONS.join(" "));
-    let rows = process::read_result(&file).map(|searches| rows(Tier::Mutants, &searches, &repeat));
-    record.add_result(Tier::Mutants, exit, "mutants.log", rows)
+    let rows = process::read_result(&file).map(|searches| rows(Part::Mutants, &searches, &repeat));
+    record.add_result(Part::Mutants, exit, "mutants.log", rows)
 }
 
 pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
@@ -37,7 +37,7 @@ pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
 
     let folder = record.settings.out.join("jepsen-mutants");
     let repeat = format!("JEPSEN_MUTANT_SEED={master_seed} tools/jepsen-mutants");
-    for row in rows(Tier::JepsenMutants, &searches, &repeat) {
+    for row in rows(Part::JepsenMutants, &searches, &repeat) {
         record.add(Row { folder: Some(folder.clone()), ..row })?;
     }
     process::write(&record.new_path("jepsen-mutants.log")?, &searches.table())?;
@@ -46,7 +46,7 @@ pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
 
 /// Converts search results to rows. `repeat`, followed by a bug's name, is the command that repeats the search for that
 /// bug.
-fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
+fn rows(part: Part, searches: &Searches, repeat: &str) -> Vec<Row> {
     let row = |search: &Search| {
         let (what, verdict, command) = match search.name.as_str() {
             CONTROL => ("no bug (control)", Verdict::Test(search.verdict), String::new()),
@@ -63,9 +63,9 @@ fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
             seed: search.seed.map(|seed| seed.to_string()).unwrap_or_default(),
             seconds: Some(search.seconds.round() as u64),
             command,
-            ..Row::new(tier, what, verdict, rows::note(earlier, [note]))
+            ..Row::new(part, what, verdict, rows::note(earlier, [note]))
         }
     };
     let finished = searches.mutants.iter().filter(|search| search.name != CONTROL).count();
-    searches.mutants.iter().map(row).chain(missing_runs(tier, searches.planned, finished)).collect()
+    searches.mutants.iter().map(row).chain(missing_runs(part, searches.planned, finished)).collect()
 }

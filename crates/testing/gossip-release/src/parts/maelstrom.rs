@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::record::{Record, missing_runs};
 use crate::process::{self, Exit};
 use crate::rows::{Row, Verdict};
-use crate::settings::Tier;
+use crate::settings::Part;
 
 /// The exit code of `tools/maelstrom` if Maelstrom is not installed.
 const NOT_INSTALLED: Exit = Exit(Some(3));
@@ -45,12 +45,12 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     command.env("MAELSTROM_STORE", &store);
     let exit = process::run_logged(command, &record.new_path("maelstrom.log")?)?;
     if exit == NOT_INSTALLED {
-        return record.add(Row::new(Tier::Maelstrom, "", Verdict::Skipped, "no maelstrom on PATH or in MAELSTROM"));
+        return record.add(Row::new(Part::Maelstrom, "", Verdict::Skipped, "no maelstrom on PATH or in MAELSTROM"));
     }
     let rows = process::read_result(&store.join("result.json")).map(|Table { planned, runs }| {
-        runs.iter().map(|run| row(&store, run)).chain(missing_runs(Tier::Maelstrom, planned, runs.len())).collect()
+        runs.iter().map(|run| row(&store, run)).chain(missing_runs(Part::Maelstrom, planned, runs.len())).collect()
     });
-    record.add_result(Tier::Maelstrom, exit, "maelstrom.log", rows)
+    record.add_result(Part::Maelstrom, exit, "maelstrom.log", rows)
 }
 
 fn row(store: &Path, Run { name, exit }: &Run) -> Row {
@@ -58,7 +58,7 @@ fn row(store: &Path, Run { name, exit }: &Run) -> Row {
     let row = |status: Validity, note: String| Row {
         command: format!("make maelstrom ARGS={name}"),
         folder: Some(store.join(name)),
-        ..Row::new(Tier::Maelstrom, name, Verdict::Test(status.max(exit.status())), note)
+        ..Row::new(Part::Maelstrom, name, Verdict::Test(status.max(exit.status())), note)
     };
     let Ok(mut report) = process::read_result::<Report>(&store.join(name).join("result.json")) else {
         return row(Validity::Unknown, "no report; see maelstrom.log".into());

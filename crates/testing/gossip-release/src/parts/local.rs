@@ -1,4 +1,4 @@
-//! The tier `local`: the planned runs, on processes of this machine.
+//! The part `local`: the planned runs, on processes of this machine.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use super::cluster;
 use super::record::Record;
 use crate::plan::Run;
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{Settings, Tier};
+use crate::settings::{Part, Settings};
 use crate::{process, programs};
 
 /// The result file of `gossip-verify test-all` for one pair. That command derives the run's seed from the master seed.
@@ -42,7 +42,7 @@ struct Attempt {
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let settings = record.settings;
     let mut workers = vec![(); settings.jobs.try_into()?];
-    cluster::run_plan(Tier::Local, record, &mut workers, |(), run| try_repeatedly(settings, run))
+    cluster::run_plan(Part::Local, record, &mut workers, |(), run| try_repeatedly(settings, run))
 }
 
 /// Returns the row of the last attempt, whose note lists the earlier ones.
@@ -52,7 +52,7 @@ fn try_repeatedly(settings: &Settings, run: &Run) -> Row {
         let suffix = if earlier.is_empty() { String::new() } else { format!("-attempt-{}", earlier.len() + 1) };
         let name = format!("local-{}{suffix}", run.key().join("-"));
         let Attempt { row, is_repeatable } = try_once(settings, run, &name).unwrap_or_else(|error| Attempt {
-            row: Row::unknown(Tier::Local, &run.workload, format!("{error:#}")),
+            row: Row::unknown(Part::Local, &run.workload, format!("{error:#}")),
             is_repeatable: false,
         });
         if !is_repeatable || earlier.len() == rows::MAX_REPEATS || process::is_interrupted() {
@@ -74,7 +74,7 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     let exit = process::run_quietly(command, &out.join(format!("{name}.log")))?;
 
     let row =
-        |status: Validity, note| Row::new(Tier::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
+        |status: Validity, note| Row::new(Part::Local, &run.workload, Verdict::Test(status.max(exit.status())), note);
     let Ok(Summary { runs: [ended] }) = process::read_result(&file) else {
         let note = format!("no result, {exit}; see {name}.log");
         let row = Row { command: format!("{program} {}", arguments.join(" ")), ..row(Validity::Unknown, note) };

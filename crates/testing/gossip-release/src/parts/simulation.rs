@@ -12,7 +12,7 @@ use super::record::Record;
 use crate::pool::{self, Next};
 use crate::process::{self, Exit};
 use crate::rows::{Row, Verdict};
-use crate::settings::{Settings, Tier};
+use crate::settings::{Part, Settings};
 use crate::{plan, programs};
 
 const PROGRAM: &str = "target/release/gossip-sim";
@@ -68,7 +68,7 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
         folder: Some(record.settings.out.join(plan::CLIENT_SIMULATION)),
         seed,
         seconds: Some(started.elapsed().as_secs()),
-        ..Row::new(Tier::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)
+        ..Row::new(Part::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)
     })?;
     keep_after_failure(CLIENT_PROGRAM, exit, &record.settings.out)
 }
@@ -98,7 +98,7 @@ fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
     let all_started = pool::run(&mut workers, numbers, |(), number| sweep(settings, level, number), finish);
     merge_coverage(&mut jobs);
     for Job { exit, log, levels } in jobs {
-        record.add_result(Tier::Simulation, exit, &log, levels.map(|levels| levels.into_iter().map(row).collect()))?;
+        record.add_result(Part::Simulation, exit, &log, levels.map(|levels| levels.into_iter().map(row).collect()))?;
         keep_after_failure(PROGRAM, exit, &settings.out)?;
     }
     all_started
@@ -144,6 +144,6 @@ fn row(Level { level, verdict, first_seed, seeds, applies, seconds, unreached, r
             "{PROGRAM} sweep --levels {level} --seed {first_seed} --seeds {} --any-coverage",
             seeds.max(1)
         ),
-        ..Row::new(Tier::Simulation, &format!("level {level}"), Verdict::Test(status), note)
+        ..Row::new(Part::Simulation, &format!("level {level}"), Verdict::Test(status), note)
     }
 }

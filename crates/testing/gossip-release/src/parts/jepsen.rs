@@ -1,4 +1,4 @@
-//! The tier `jepsen`: the planned runs, on clusters of containers.
+//! The part `jepsen`: the planned runs, on clusters of containers.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use super::record::Record;
 use crate::jepsen::{PROGRAM, ROOT, Runner};
 use crate::plan::{self, Run};
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{Programs, Settings, Tier};
+use crate::settings::{Part, Programs, Settings};
 use crate::{environment, process, programs};
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
@@ -19,7 +19,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let out = settings.out.join("jepsen");
     process::create_folder(&out)?;
     let is_resumed = record.facts.get(environment::RESUMED).is_some();
-    cluster::run_plan(Tier::Jepsen, record, &mut clusters, |runner, run| {
+    cluster::run_plan(Part::Jepsen, record, &mut clusters, |runner, run| {
         execute(runner, &out, settings, run, is_resumed)
     })
 }
@@ -44,7 +44,7 @@ fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run, is_r
         seed: seed.to_string(),
         command: format!("{PROGRAM} test {}", options.join(" ")),
         folder: Some(out.join(name)),
-        ..Row::new(Tier::Jepsen, &run.workload, Verdict::Test(outcome.status), note)
+        ..Row::new(Part::Jepsen, &run.workload, Verdict::Test(outcome.status), note)
     };
     row.with_result(outcome.result.as_ref())
 }

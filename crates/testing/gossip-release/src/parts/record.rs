@@ -15,7 +15,7 @@ use crate::pool::{self, Next};
 use crate::process::{self, Exit};
 use crate::results::{self, Results, STEPS_FILE};
 use crate::rows::{self, Row, Verdict};
-use crate::settings::{Settings, Tier};
+use crate::settings::{Part, Settings};
 
 #[derive(Debug)]
 pub(crate) struct Record<'a> {
@@ -30,12 +30,12 @@ pub(crate) struct Record<'a> {
     comparison: String,
 }
 
-/// Measures the time of the running tier.
+/// Measures the time of the running part.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
-    tier: Tier,
+    part: Part,
     started: Instant,
-    /// The seconds that the tier took before an interruption.
+    /// The seconds that the part took before an interruption.
     earlier: u64,
 }
 
@@ -70,8 +70,8 @@ impl<'a> Record<'a> {
         Ok(Record { settings, facts, rows, steps, finished: false, clock: None, comparison: String::new() })
     }
 
-    pub(crate) fn start_clock(&mut self, tier: Tier) {
-        self.clock = Some(Clock { tier, started: Instant::now(), earlier: self.facts.seconds(tier).unwrap_or(0) });
+    pub(crate) fn start_clock(&mut self, part: Part) {
+        self.clock = Some(Clock { part, started: Instant::now(), earlier: self.facts.seconds(part).unwrap_or(0) });
     }
 
     /// Why no further step may start.
@@ -163,19 +163,19 @@ impl<'a> Record<'a> {
 
     pub(crate) fn add(&mut self, mut row: Row) -> Result<()> {
         if row.command.is_empty() {
-            row.command = self.settings.command_of(row.tier);
+            row.command = self.settings.command_of(row.part);
         }
         if row.verdict == Verdict::Skipped {
-            stdout::line(format_args!("skipped: {} ({})", [row.tier.name(), &row.what].join(" ").trim_end(), row.note));
+            stdout::line(format_args!("skipped: {} ({})", [row.part.name(), &row.what].join(" ").trim_end(), row.note));
         }
         self.rows.push(row);
         self.save()
     }
 
     /// Adds the rows from one program's result file. A missing file, or an exit code that is worse than the rows, adds a row too.
-    pub(super) fn add_result(&mut self, tier: Tier, exit: Exit, log: &str, rows: Result<Vec<Row>>) -> Result<()> {
+    pub(super) fn add_result(&mut self, part: Part, exit: Exit, log: &str, rows: Result<Vec<Row>>) -> Result<()> {
         let whole = |status: Validity, problem: &str| {
-            Row::new(tier, "entire tier", Verdict::Test(status), format!("{exit}, {problem}; see {log}"))
+            Row::new(part, "entire part", Verdict::Test(status), format!("{exit}, {problem}; see {log}"))
         };
         let mut rows =
             rows.unwrap_or_else(|error| vec![whole(exit.status().max(Validity::Unknown), &format!("{error:#}"))]);
@@ -197,7 +197,7 @@ impl<'a> Record<'a> {
 
     /// The worst verdict. It is never a pass until the run has finished, or if a strict run skipped anything.
     pub(crate) fn status(&self) -> Validity {
-        let is_strict = self.settings.selection.strict || !self.settings.selection.tiers.is_empty();
+        let is_strict = self.settings.selection.strict || !self.settings.selection.parts.is_empty();
         let skipped = self.rows.iter().any(|row| row.verdict == Verdict::Skipped);
         let best = if !self.finished || (is_strict && skipped) { Validity::Unknown } else { Validity::True };
         rows::worst(&self.rows).max(best)
@@ -226,8 +226,8 @@ impl<'a> Record<'a> {
     }
 
     pub(crate) fn save(&mut self) -> Result<()> {
-        if let Some(Clock { tier, started, earlier }) = self.clock {
-            self.facts.set_seconds(tier, earlier.saturating_add(started.elapsed().as_secs()));
+        if let Some(Clock { part, started, earlier }) = self.clock {
+            self.facts.set_seconds(part, earlier.saturating_add(started.elapsed().as_secs()));
         }
         let out = &self.settings.out;
         process::write(&out.join(rows::FILE), &rows::to_tsv(&self.rows))?;
@@ -240,7 +240,7 @@ impl<'a> Record<'a> {
 }
 
 /// The row for runs that were planned but have no result.
-pub(super) fn missing_runs(tier: Tier, planned: usize, finished: usize) -> Option<Row> {
+pub(super) fn missing_runs(part: Part, planned: usize, finished: usize) -> Option<Row> {
     (finished < planned)
-        .then(|| Row::unknown(tier, "remaining tests", format!("only {finished} of {planned} have a result")))
+        .then(|| Row::unknown(part, "remaining tests", format!("only {finished} of {planned} have a result")))
 }

@@ -10,7 +10,7 @@ use super::record::Record;
 use crate::plan;
 use crate::process;
 use crate::rows::{Row, Verdict};
-use crate::settings::{Purpose, Tier};
+use crate::settings::{Part, Purpose};
 
 /// The result file of `tools/test`.
 #[derive(Debug, Deserialize)]
@@ -53,7 +53,7 @@ pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
     };
     let exit = process::run_logged(command, &record.new_path("test.log")?)?;
     let rows = process::read_result(&file).map(|Steps { steps }| step_rows(&steps, repeat));
-    record.add_result(Tier::Test, exit, "test.log", rows)
+    record.add_result(Part::Test, exit, "test.log", rows)
 }
 
 /// One row for the steps that ran, and one for each that was skipped.
@@ -69,7 +69,7 @@ fn step_rows(steps: &[Step], command: &str) -> Vec<Row> {
     let failures: Vec<String> =
         with(StepResult::Failed).map(|step| format!("failed: {} ({})", step.name, step.detail)).collect();
     let row =
-        |what: &str, verdict, note: &str| Row { command: command.into(), ..Row::new(Tier::Test, what, verdict, note) };
+        |what: &str, verdict, note: &str| Row { command: command.into(), ..Row::new(Part::Test, what, verdict, note) };
     let total = Row {
         seconds: Some(steps.iter().map(|step| step.seconds).sum()),
         checks: format!("{passed} passed, {failed} failed, {skipped} skipped"),
@@ -99,7 +99,7 @@ pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
         record.add(Row {
             seconds: Some(started.elapsed().as_secs()),
             command: format!("tools/lint {check}"),
-            ..Row::new(Tier::Compatibility, check, verdict, note)
+            ..Row::new(Part::Compatibility, check, verdict, note)
         })?;
     }
     Ok(())
