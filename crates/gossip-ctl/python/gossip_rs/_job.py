@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
+import numbers
 import os
 from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Generic, Literal, TypeVar
@@ -37,14 +39,16 @@ class Job:
         *,
         results: str | os.PathLike[str] | None = None,
         endpoints: str | None = None,
+        retain: float | None = None,
     ) -> Job:
         """Creates and starts a job. If it exists with the same items, it continues; other items are an error.
 
         Items are strings, paths, other JSON values, or a range. The function gets a path as a string.
+        With `retain`, the cluster deletes the job that many seconds after it has ended.
         """
         job = cls(name, results=results, endpoints=endpoints)
         flags, stdin, count = _items.to_input(items)
-        job._load(["run", "create", *flags, "--", name], stdin)
+        job._load(["run", "create", *flags, *_retention_flags(retain), "--", name], stdin)
         if job._defined("items") != count:
             raise Error(f"{name} was stored with {job._defined('items')} of its {count} items; delete it")
         return job
@@ -163,7 +167,11 @@ class Job:
                 raise
 
     def _load(self, arguments: list[str], stdin: bytes = b"") -> dict[str, Any]:
-        metadata = json.loads(self._call(arguments, stdin))["metadata"]
+        response = json.loads(self._call(arguments, stdin))
+        for warning in response.get("warnings", []):
+            print_warning(warning.replace("with --retain", "with Job.create(..., retain=SECONDS)"))
+
+        metadata = response["metadata"]
         if metadata.startswith("0x"):
             metadata = bytes.fromhex(metadata[2:]).decode(errors="replace")
         if not metadata.startswith('{"gossip_job":'):
@@ -174,6 +182,15 @@ class Job:
 
     def _defined(self, key: str) -> Any:
         return (self._definition or self._load(["run", "get", "--", self.name]))[key]
+
+
+def _retention_flags(seconds: float | None) -> list[str]:
+    if seconds is None:
+        return []
+    is_number = isinstance(seconds, numbers.Real) and not isinstance(seconds, bool)
+    if not is_number or not 1 <= seconds < math.inf:
+        raise ValueError(f"retain must be a number of seconds, at least 1, not {seconds!r}")
+    return [f"--retain={round(seconds * 1000)}ms"]
 
 
 def _batches(
