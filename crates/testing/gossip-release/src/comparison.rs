@@ -51,6 +51,7 @@ pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts, purpose: P
     if lines.is_empty() {
         lines.push("no new failure, longer outage, higher cost or lost coverage".into());
     }
+
     let fact = |name| earlier.facts.get(name).unwrap_or("unknown");
     if earlier.facts.get(environment::ENDED).is_none() {
         lines.push("that night did not finish".into());
@@ -58,6 +59,7 @@ pub(crate) fn section(earlier: &Results, rows: &[Row], facts: &Facts, purpose: P
     if facts.get(environment::SIZES) != Some(fact(environment::SIZES)) {
         lines.push(format!("that night had other sizes: {}", fact(environment::SIZES)));
     }
+
     let title =
         format!("New since commit {:.12}, master seed {}", fact(environment::COMMIT), fact(environment::MASTER_SEED));
     rows::list(&title, &lines)

@@ -81,8 +81,8 @@ impl Runner {
         Ok(Runner { cluster, batch: None, margin: number("JEPSEN_MARGIN", 900)?, grace: number("JEPSEN_GRACE", 60)? })
     }
 
-    /// Keeps the log as `out/name.log` and the run's folder as `out/name`. Those of earlier attempts have the suffixes `.first`
-    /// and `.second`.
+    /// Keeps the log as `out/name.log` and the run's folder as `out/name`. Those of earlier attempts have the suffixes
+    /// `.first` and `.second`.
     pub(crate) fn run(&mut self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Outcome {
         self.try_repeatedly(out, name, seconds, options)
             .unwrap_or_else(|error| Outcome::without_result(format!("{error:#}")))
@@ -113,6 +113,7 @@ impl Runner {
         const SUFFIXES: [&str; rows::MAX_REPEATS] = [".first", ".second"];
         let log = out.join(format!("{name}.log"));
         let folder = out.join(name);
+
         let mut outcome = self.try_once(&log, &folder, seconds, options)?;
         let mut earlier = Vec::new();
         for suffix in SUFFIXES {
@@ -152,6 +153,7 @@ impl Runner {
             let analysis = self.analyze(log, folder);
             return Ok(Outcome::of_unfinished(analysis, format!("no result, {cause}; see {}", log.display())));
         };
+
         let mut notes = vec![rows::reason(&result)];
         if exit.0.is_none() {
             notes.push(cause);
@@ -162,6 +164,7 @@ impl Runner {
             notes.push(error.to_string());
         }
         notes.retain(|note| !note.is_empty());
+
         let status = result.verdict.max(exit.status());
         let is_repeatable = status == Validity::Unknown && result.retryable && matches!(exit, Exit(Some(2 | 255)));
         Ok(Outcome { status, result: Some(result), notes, earlier: Vec::new(), is_repeatable })
@@ -182,6 +185,7 @@ impl Runner {
                 batch
             }
         };
+
         let ended = batch.execute(command, log, within);
         // A run that crashed or had a checker time out may have left threads behind, so its JVM is not used again.
         if ended.is_ok_and(|exit| exit.status() != Validity::Unknown) {

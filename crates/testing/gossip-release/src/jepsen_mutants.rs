@@ -1,7 +1,7 @@
 //! Checks that the Jepsen tests catch each planted bug.
 //!
-//! A bug is caught by a run that violates a guarantee which the bug is known to break. Each pair of workload and nemesis first has
-//! a control run without a bug. If the control does not pass, a failure with a bug proves nothing.
+//! A bug is caught by a run that violates a guarantee which the bug is known to break. Each pair of workload and
+//! nemesis first has a control run without a bug. If the control does not pass, a failure with a bug proves nothing.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
@@ -138,6 +138,9 @@ pub(crate) fn command(names: &[String]) -> Result<Validity> {
     Ok(searches.mutants.iter().map(|search| search.verdict).max().unwrap_or(Validity::Unknown))
 }
 
+/// The workload, nemesis, nodes, seconds and fault interval of a control run.
+type ControlKey = (&'static str, Nemesis, usize, u64, Option<u64>);
+
 /// Runs the tests that must catch the planted bugs.
 #[derive(Debug)]
 pub(crate) struct Searcher {
@@ -180,30 +183,41 @@ impl Searcher {
         stdout::text(format_args!("master seed {}\n{HEADER}", self.master_seed));
 
         let mut searches = Searches { planned: self.bugs.len(), mutants: Vec::new() };
-        let has_seeds = |bug: &Planted| !self.seeds(bug.name, bug).is_empty();
-        let mut keys = HashSet::new();
-        let first_of_each_key = self.bugs.iter().filter(|bug| has_seeds(bug) && keys.insert(self.control_key(bug)));
-        let mut controls = HashMap::new();
-        pool::run(
-            &mut clusters,
-            first_of_each_key.collect(),
-            |runner, bug| (self.control_key(bug), self.control(runner, bug)),
-            |(key, control)| {
-                controls.insert(key, control.verdict);
-                self.record(&mut searches, control)
-            },
-        )?;
+        let controls = self.run_controls(&mut clusters, &mut searches)?;
 
         let unproven = |bug: &Planted, reason: String| Search { reason, ..self.undecided(&bug.label(), bug) };
         let search = |runner: &mut Runner, bug: &Planted| match controls.get(&self.control_key(bug)) {
-            Some(Validity::True) if has_seeds(bug) => self.search(runner, bug),
-            Some(&control) if has_seeds(bug) => {
+            Some(Validity::True) if self.has_seeds(bug) => self.search(runner, bug),
+            Some(&control) if self.has_seeds(bug) => {
                 unproven(bug, format!("the control run without a bug is {}", Verdict::Test(control).word()))
             }
             _ => unproven(bug, NO_USEFUL_SEED.into()),
         };
         pool::run(&mut clusters, self.bugs.clone(), search, |search| self.record(&mut searches, search))?;
         Ok(searches)
+    }
+
+    /// Runs each control once, and returns their verdicts.
+    fn run_controls(&self, clusters: &mut [Runner], searches: &mut Searches) -> Result<HashMap<ControlKey, Validity>> {
+        let mut keys = HashSet::new();
+        let first_of_each_key =
+            self.bugs.iter().filter(|bug| self.has_seeds(bug) && keys.insert(self.control_key(bug)));
+
+        let mut controls = HashMap::new();
+        pool::run(
+            clusters,
+            first_of_each_key.collect(),
+            |runner, bug| (self.control_key(bug), self.control(runner, bug)),
+            |(key, control)| {
+                controls.insert(key, control.verdict);
+                self.record(searches, control)
+            },
+        )?;
+        Ok(controls)
+    }
+
+    fn has_seeds(&self, bug: &Planted) -> bool {
+        !self.seeds(bug.name, bug).is_empty()
     }
 
     fn record(&self, searches: &mut Searches, search: Search) -> Result<Next> {
@@ -217,9 +231,9 @@ impl Searcher {
     /// Runs the control, without a bug. Tries another seed only after too little evidence.
     fn control(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = self.undecided(CONTROL, bug);
-        for outcome in self.tries(runner, CONTROL, bug) {
-            let is_repeatable = outcome.outcome.is_repeatable;
-            let status = search.note(outcome);
+        for attempt in self.tries(runner, CONTROL, bug) {
+            let is_repeatable = attempt.outcome.is_repeatable;
+            let status = search.note(attempt);
             if !is_repeatable {
                 return Search { verdict: status, ..search };
             }
@@ -232,14 +246,15 @@ impl Searcher {
     fn search(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = self.undecided(&bug.label(), bug);
         let mut decided = false;
-        for outcome in self.tries(runner, bug.name, bug) {
-            let failed = outcome.outcome.result.as_ref().filter(|result| bug.is_caught_by(result));
+        for attempt in self.tries(runner, bug.name, bug) {
+            let failed = attempt.outcome.result.as_ref().filter(|result| bug.is_caught_by(result));
             if let Some(result) = failed {
                 search.silent_checkers = bug.silent_checkers(result).into_iter().map(str::to_owned).collect();
             }
             let is_caught = failed.is_some() && search.silent_checkers.is_empty();
-            let is_repeatable = outcome.outcome.is_repeatable;
-            let status = search.note(outcome);
+
+            let is_repeatable = attempt.outcome.is_repeatable;
+            let status = search.note(attempt);
             if status == Validity::Unknown && !is_repeatable {
                 return search;
             }
@@ -248,6 +263,7 @@ impl Searcher {
             }
             decided |= status != Validity::Unknown;
         }
+
         if decided && !process::is_interrupted() { Search { verdict: Validity::False, ..search } } else { search }
     }
 
@@ -270,7 +286,7 @@ impl Searcher {
     }
 
     /// Bugs with the same key share a control run.
-    fn control_key(&self, bug: &Planted) -> (&'static str, Nemesis, usize, u64, Option<u64>) {
+    fn control_key(&self, bug: &Planted) -> ControlKey {
         let run = self.run_of(bug);
         (bug.workload.name(), bug.nemesis, run.nodes, run.seconds, bug.interval)
     }
@@ -285,6 +301,7 @@ impl Searcher {
         let run = self.run_of(bug);
         let seed_for =
             |number: u32| plan::seed_for(&self.master_seed, [name, &run.workload, &run.nemesis, &number.to_string()]);
+
         // The number of workers affects only pauses, and no bug selects among those.
         let shape = Shape {
             nodes: run.nodes,
@@ -293,16 +310,19 @@ impl Searcher {
             lease_ms: bug.workload.lease_ms(),
         };
         let schedule = |seed: u32| bug.planner(Planner::default()).build(bug.nemesis, seed.into(), shape);
+
         let tries = if bug.property.is_some() { self.tries.min(PROPERTY_TRIES) } else { self.tries };
         bug.useful_seeds((1..).map(seed_for), schedule).take(tries as usize).collect()
     }
 
     /// A lazy iterator that executes one run for each item consumed.
     fn tries<'a>(&'a self, runner: &'a mut Runner, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
-        let (run, interval) = (self.run_of(bug), bug.interval);
+        let run = self.run_of(bug);
+        let interval = bug.interval;
         // Controls that differ only in their length or interval have the same seeds, and may run at the same time.
         let label = bug.label().replace(':', "-");
         let prefix = if name == CONTROL { format!("{CONTROL}-for-{label}") } else { label };
+
         self.seeds(name, bug).into_iter().take_while(|_| !process::is_interrupted()).map(move |seed| {
             let started = Instant::now();
             let worker = format!("{}target/mutants/release/gossip-worker", jepsen::ROOT);
@@ -312,6 +332,7 @@ impl Searcher {
             if name != CONTROL {
                 options.extend(["--mutant", name].map(str::to_owned));
             }
+
             let file_name = format!("{prefix}-{}-{}-{seed}", run.workload, run.nemesis);
             let outcome = runner.run(&self.out, &file_name, run.seconds, &options);
             Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }

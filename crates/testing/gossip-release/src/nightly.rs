@@ -29,6 +29,7 @@ pub(crate) fn command(Args { weekly, selection }: Args) -> Result<Validity> {
     let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
     let settings = Settings::read(selection, PathBuf::from(out), purpose)?;
     let previous = read_previous(&settings.selection)?;
+
     let _lock = results::lock(&settings.out)?;
     let status = run(Record::create(&settings)?, previous)?;
     stdout::line(format_args!("\n{}: {}", settings.out.display(), Verdict::Test(status).word()));
@@ -47,33 +48,34 @@ pub(crate) fn read_previous(selection: &Selection) -> Result<Option<Results>, Ba
 
 /// Runs the steps that the record does not have yet.
 pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<Validity> {
-    let Settings { master_seed, selection, out, .. } = record.settings;
-    let mut parts = selection.parts.clone();
-    if parts.is_empty() {
-        parts.extend(record.settings.purpose.parts());
-    }
+    let Settings { master_seed, purpose, selection, programs, out, .. } = record.settings;
+    let parts = if selection.parts.is_empty() { purpose.parts().collect() } else { selection.parts.clone() };
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
-    programs::prepare(&parts, &record.settings.programs)?;
+
+    programs::prepare(&parts, programs)?;
     // Only now, so that a refused archive does not erase earlier results.
     record.save()?;
-    process::catch_signals()?;
 
-    let mut stop_reason = None;
-    for (&part, number) in parts.iter().zip(1..) {
-        stdout::line(format_args!("\n== {}, part {number} of {}", part.name(), parts.len()));
-        record.step(part.name(), |record| run_part(part, record))?;
-        stop_reason = record.stop_reason();
-        if let Some(reason) = stop_reason {
-            record.add(Row::unknown(part, "remaining tests", reason))?;
-            break;
-        }
-    }
-    if stop_reason.is_none() {
-        record.facts.add(environment::ENDED, environment::now());
-    }
+    process::catch_signals()?;
+    run_parts(&parts, &mut record)?;
+
     record.finish(previous.as_ref())?;
     stdout::text(format_args!("\n{}", record.summary()));
     Ok(record.status())
+}
+
+/// Marks the record as ended, unless a signal or `--fail-fast` stops it first.
+fn run_parts(parts: &[Part], record: &mut Record<'_>) -> Result<()> {
+    for (&part, number) in parts.iter().zip(1..) {
+        stdout::line(format_args!("\n== {}, part {number} of {}", part.name(), parts.len()));
+        record.step(part.name(), |record| run_part(part, record))?;
+        if let Some(reason) = record.stop_reason() {
+            return record.add(Row::unknown(part, "remaining tests", reason));
+        }
+    }
+
+    record.facts.add(environment::ENDED, environment::now());
+    Ok(())
 }
 
 /// A part that fails to run gets a row with an unknown verdict, and the next part still runs.
@@ -84,6 +86,7 @@ fn run_part(part: Part, record: &mut Record<'_>) -> Result<()> {
     } else if record.rows().iter().all(|row| row.part != part) {
         record.add(Row::unknown(part, "", "nothing was run"))?;
     }
+
     // Some parts compile the code. If the checkout changed meanwhile, they did not test the recorded commit.
     let now = Checkout::read().map_or_else(|error| format!("{error:#}"), |checkout| checkout.describe());
     if record.facts.get(environment::COMMIT) != Some(&now) {

@@ -165,6 +165,7 @@ pub(crate) fn runs(part: Part, settings: &Settings) -> Result<Vec<Run>> {
     if part == Part::Jepsen {
         runs = runs.into_iter().skip(selection.slice.number - 1).step_by(selection.slice.count).collect();
     }
+
     // Overlapping faults are the most likely to fail. A long run at the end would leave processors idle.
     runs.sort_by_key(|run| (!run.is_acceptance(), run.nemesis != Nemesis::Combined.name(), Reverse(run.seconds)));
     Ok(runs)
@@ -219,6 +220,7 @@ fn pairs(part: Part, suite: &Suite, settings: &Settings) -> Vec<Run> {
         (Part::Jepsen, Purpose::Nightly | Purpose::Signoff) => 1,
         _ => ROTATING_WORKLOADS,
     };
+
     let mut runs = Vec::new();
     let is_reduced = settings.purpose != Purpose::Weekly && !settings.selection.has_all_pairs();
     let offset = seed_for(&settings.master_seed, ["settings"]) as usize;
@@ -227,6 +229,7 @@ fn pairs(part: Part, suite: &Suite, settings: &Settings) -> Vec<Run> {
             shipped_settings: number.is_multiple_of(2),
             ..Run::new(workload, nemesis, settings.time_limit)
         };
+
         if let Some(&(main, nodes)) = main_nemeses(part).iter().find(|(main, _)| main.name() == *nemesis) {
             let seconds = match (part, main) {
                 (Part::Jepsen, Nemesis::Combined) => settings.combined_limit,
@@ -287,7 +290,8 @@ pub(crate) fn jepsen_mutants() -> impl Iterator<Item = &'static Planted> {
     mutants::OF_PROPERTIES.iter().chain(mutants::ALL.iter().filter(|bug| bug.is_for_jepsen()))
 }
 
-/// Derives a seed from the master seed and a run's key alone, so a subset of the matrix uses the same seeds as the full matrix.
+/// Derives a seed from the master seed and a run's key alone, so a subset of the matrix uses the same seeds as the full
+/// matrix.
 pub(crate) fn seed_for<'a>(master: &'a str, key: impl IntoIterator<Item = &'a str>) -> u32 {
     let mut hash = Sha256::new();
     for word in std::iter::once(master).chain(key) {

@@ -26,6 +26,7 @@ pub(crate) fn run<W: Send, T: Send, R>(
     let queue = Mutex::new(Queue { items: items.into_iter(), finish, error: None });
     let lock = || queue.lock().unwrap_or_else(PoisonError::into_inner);
     let next = || lock().items.next().filter(|_| !process::is_interrupted());
+
     thread::scope(|scope| {
         for worker in workers.iter_mut().take(threads) {
             scope.spawn(|| {

@@ -59,6 +59,7 @@ pub(crate) fn run_logged(mut command: Command, log: &Path) -> Result<Exit> {
     let mut child = child.with_context(|| format!("starting {}", command.get_program().display()))?;
     // The command holds the pipe's write end open.
     drop(command);
+
     let mut buffer = [0; 8192];
     loop {
         match reader.read(&mut buffer) {
@@ -141,6 +142,7 @@ pub(crate) fn catch_signals() -> Result<()> {
     if !is_under_nohup {
         kinds.push(SignalKind::hangup());
     }
+
     for kind in kinds {
         let _context = runtime.enter();
         let mut signals = signal(kind)?;

@@ -32,9 +32,11 @@ impl Results {
             fs::read_to_string(folder.join(name))
                 .map_err(|error| format!("{shown}: no nightly results: {name}: {error}{hint}"))
         };
+
         let parse =
             |(line, number)| Row::parse(line).map_err(|error| format!("{shown}/{}:{number}: {error}", rows::FILE));
         let rows = read(rows::FILE)?.lines().zip(1..).map(parse).collect::<Result<Vec<_>, _>>()?;
+
         // CI passes an earlier night on without its steps.
         if folder.join(STEPS_FILE).exists() {
             read_steps(folder, &rows).map_err(|error| format!("{error:#}"))?;

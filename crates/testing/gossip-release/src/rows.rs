@@ -295,7 +295,8 @@ pub(crate) fn tally(rows: &[&Row]) -> String {
     distinct(rows.iter().map(|row| row.verdict)).into_iter().map(count).collect::<Vec<_>>().join(", ")
 }
 
-/// A Markdown section for each part, with a table of its rows. The contract's coverage gets one table for all local runs.
+/// A Markdown section for each part, with a table of its rows. The contract's coverage gets one table for all local
+/// runs.
 pub(crate) fn sections(rows: &[Row]) -> String {
     let mut text = String::new();
     for (part, rows) in by_part(rows) {

@@ -42,33 +42,13 @@ fn parse_version(text: &str) -> Result<String, &'static str> {
 pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Validity> {
     let checkout = Checkout::read()?;
     ensure!(!checkout.has_changes, BadInput("the checkout has changes that are not committed".into()));
+
     let work = Path::new("target/signoff").join(&version);
     if from.is_empty() {
         from.push(run_nightly(selection, work.join(results::SIGNOFF_FOLDER), &checkout.commit)?);
     }
 
-    let mut rows: Vec<Row> = Vec::new();
-    let mut facts = Facts::default();
-    let mut gaps = Vec::new();
-    let mut merged = HashMap::new();
-    for folder in &from {
-        let (mut its_rows, its_facts) = read_folder(folder, &checkout.commit).map_err(BadInput)?;
-        let contents = (rows::to_tsv(&its_rows), its_facts.to_tsv());
-        if let Some(other) = merged.insert(contents, folder) {
-            stdout::line(format_args!(
-                "{} has the same results as {}; they count once",
-                folder.display(),
-                other.display()
-            ));
-            continue;
-        }
-        if its_facts.get(environment::ENDED).is_none() {
-            gaps.push(format!("{}: nightly did not finish there", folder.display()));
-        }
-        its_rows.retain(|row| !rows.iter().any(|earlier| row.duplicates(earlier)));
-        rows.extend(its_rows);
-        facts.0.extend(its_facts.0);
-    }
+    let (Results { rows, facts }, mut gaps) = merge(&from, &checkout.commit)?;
     gaps.extend(gaps::find(&rows, &facts)?);
     let untested = untested::find(&rows)?;
 
@@ -83,6 +63,35 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Val
     Ok(document.status())
 }
 
+/// Returns the results of all folders, with each run once, and a gap for each folder that is unfinished.
+fn merge(folders: &[PathBuf], commit: &str) -> Result<(Results, Vec<String>)> {
+    let mut rows: Vec<Row> = Vec::new();
+    let mut facts = Facts::default();
+    let mut gaps = Vec::new();
+    let mut merged = HashMap::new();
+
+    for folder in folders {
+        let (mut its_rows, its_facts) = read_folder(folder, commit).map_err(BadInput)?;
+        let contents = (rows::to_tsv(&its_rows), its_facts.to_tsv());
+        if let Some(other) = merged.insert(contents, folder) {
+            stdout::line(format_args!(
+                "{} has the same results as {}; they count once",
+                folder.display(),
+                other.display()
+            ));
+            continue;
+        }
+
+        if its_facts.get(environment::ENDED).is_none() {
+            gaps.push(format!("{}: nightly did not finish there", folder.display()));
+        }
+        its_rows.retain(|row| !rows.iter().any(|earlier| row.duplicates(earlier)));
+        rows.extend(its_rows);
+        facts.0.extend(its_facts.0);
+    }
+    Ok((Results { rows, facts }, gaps))
+}
+
 /// Returns the folder of the results. If it has those of an interrupted run, that run is resumed.
 fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<PathBuf> {
     if selection.parts.is_empty() {
@@ -90,6 +99,7 @@ fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<P
     }
     let mut settings = Settings::read(selection, out, Purpose::Signoff)?;
     let previous = nightly::read_previous(&settings.selection)?;
+
     let _lock = results::lock(&settings.out)?;
     let mut files = settings.out.read_dir().with_context(|| format!("reading {}", settings.out.display()))?;
     let has_results = files.next().is_some();
@@ -99,6 +109,7 @@ fn run_nightly(mut selection: Selection, out: PathBuf, commit: &str) -> Result<P
     } else {
         Record::create(&settings)?
     };
+
     nightly::run(record, previous)?;
     Ok(settings.out)
 }
@@ -110,12 +121,14 @@ fn resume<'a>(settings: &'a mut Settings, commit: &str) -> Result<Record<'a>> {
         facts.get(environment::ENDED).is_none(),
         "{shown} contains earlier results: sign them off with --from {shown}"
     );
+
     let [seed, sizes] = [environment::MASTER_SEED, environment::SIZES].map(|name| facts.get(name).unwrap_or("unknown"));
     let is_same_seed = settings::variable("NIGHTLY_SEED").is_none_or(|wanted| wanted == seed);
     ensure!(
         is_same_seed && sizes == settings.sizes(),
         "the interrupted sign-off has master seed {seed}, {sizes}, and resumes only with these settings"
     );
+
     settings.master_seed = seed.into();
     stdout::line(format_args!("resuming the interrupted sign-off in {shown}"));
     Record::resume(settings, rows, facts)

@@ -46,6 +46,7 @@ impl Batch {
             .stderr(writer)
             .spawn()
             .with_context(|| format!("starting {PROGRAM}"))?;
+
         let (lines, output) = mpsc::channel();
         thread::spawn(move || {
             BufReader::new(reader).split(b'\n').map_while(Result::ok).try_for_each(|line| lines.send(line))
@@ -84,6 +85,7 @@ impl Batch {
                 Err(RecvTimeoutError::Timeout) => break,
             }
         }
+
         self.signal(Signal::SIGTERM);
         self.end();
         Err(Lost::TimedOut)

@@ -1,6 +1,7 @@
 //! The part `cargo-mutants`: evaluates the tests on a seeded random sample of generated mutations.
 //!
-//! Most samples contain a mutation that no test catches. So a survivor is reported, but fails the part only if it was caught before.
+//! Most samples contain a mutation that no test catches. So a survivor is reported, but fails the part only if it was
+//! caught before.
 
 mod history;
 
@@ -18,7 +19,8 @@ use crate::{plan, process};
 const PROGRAM: &str = "cargo-mutants";
 const OPTIONS: [&str; 4] = ["mutants", "--workspace", "--config", "tools/cargo-mutants.toml"];
 const LOG: &str = "cargo-mutants.log";
-/// cargo-mutants 27.1 ignores `--re` and `exclude_re` for these mutations. It would run them all, and none could be excluded.
+/// cargo-mutants 27.1 ignores `--re` and `exclude_re` for these mutations. It would run them all, and none could be
+/// excluded.
 const UNFILTERABLE: &str = ": delete field ";
 
 /// The result of testing one mutation.
@@ -42,6 +44,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     if process::output(process::command(PROGRAM).args(["mutants", "--version"])).is_none() {
         return record.add(Row::new(Part::CargoMutants, "", Verdict::Skipped, "cargo-mutants is not installed"));
     }
+
     let seed = &record.settings.master_seed;
     let list = process::command(PROGRAM).args(OPTIONS).args(["--list", "--colors=never"]).output()?;
     ensure!(list.status.success(), "listing the mutations: {}", String::from_utf8_lossy(&list.stderr).trim());
@@ -58,12 +61,14 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     // With `--iterate`, the tool skips the mutations in this file.
     fs::write(results.join("previously_caught.txt"), unfilterable.join("\n"))
         .context("writing the mutations to skip")?;
+
     let mut command = process::command(PROGRAM);
     command.args(OPTIONS).args(["--iterate", "--output"]).arg(&out);
     for name in &sample {
         command.arg("--re").arg(exact_pattern(name));
     }
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
+
     let mut rows = Vec::new();
     let mut outcomes = Vec::new();
     for (file, outcome) in OUTCOMES {
@@ -79,12 +84,14 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
             });
         }
     }
+
     let any_compiled = outcomes.iter().any(|outcome| *outcome != Outcome::Unviable);
     ensure!(any_compiled || rows.is_empty(), "no mutation compiled, so no test was run; see {LOG}");
     // If the tests fail without a mutation, no mutation is tried.
     rows.extend(missing_runs(Part::CargoMutants, sample.len(), rows.len()));
     rows.into_iter().try_for_each(|row| record.add(row))?;
     history.save()?;
+
     let any_caught = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Caught | Outcome::Timeout));
     ensure!(any_caught || !any_compiled, "no mutation was caught, so the tests may not have run; see {LOG}");
     Ok(())

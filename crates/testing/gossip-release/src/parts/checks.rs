@@ -51,6 +51,7 @@ pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
             "make test-all"
         }
     };
+
     let exit = process::run_logged(command, &record.new_path("test.log")?)?;
     let rows = process::read_result(&file).map(|Steps { steps }| step_rows(&steps, repeat));
     record.add_result(Part::Test, exit, "test.log", rows)
@@ -66,6 +67,7 @@ fn step_rows(steps: &[Step], command: &str) -> Vec<Row> {
         (0, _) => Validity::True,
         _ => Validity::False,
     };
+
     let failures: Vec<String> =
         with(StepResult::Failed).map(|step| format!("failed: {} ({})", step.name, step.detail)).collect();
     let row =
@@ -87,6 +89,7 @@ pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
         let mut command = process::command("tools/lint");
         command.arg(check);
         let exit = process::run_logged(command, &record.new_path(&log)?)?;
+
         let (verdict, note) = match exit.0 {
             Some(0) => (Verdict::Test(Validity::True), String::new()),
             Some(127) => {

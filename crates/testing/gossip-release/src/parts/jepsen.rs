@@ -36,9 +36,11 @@ fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run, is_r
         // Jepsen takes gossipctl and the scanner from the same folder.
         options.extend(["--bin".into(), format!("{ROOT}{}/gossip-worker", programs::folder(&settings.programs))]);
     }
+
     let start = if is_resumed { Runner::resume } else { Runner::run };
     let name = key.join("-");
     let outcome = start(runner, out, &name, run.seconds, &options);
+
     let note = rows::note(&outcome.earlier, outcome.notes);
     let row = Row {
         seed: seed.to_string(),

@@ -80,6 +80,7 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
         let row = Row { command: format!("{program} {}", arguments.join(" ")), ..row(Validity::Unknown, note) };
         return Ok(Attempt { row, is_repeatable: false });
     };
+
     let status = ended.verdict.max(ended.result.as_ref().map_or(Validity::Unknown, |result| result.verdict));
     let mismatch = (exit.status() != status).then(|| format!("{exit} does not match the result"));
     let is_repeatable = status == Validity::Unknown

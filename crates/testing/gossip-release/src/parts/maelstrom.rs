@@ -24,7 +24,8 @@ struct Table {
 #[derive(Debug, Deserialize)]
 struct Run {
     name: String,
-    /// The exit code. It is worse than the report's verdict if Maelstrom crashed, or if a node was not paused as planned.
+    /// The exit code. It is worse than the report's verdict if Maelstrom crashed, or if a node was not paused as
+    /// planned.
     exit: i32,
 }
 

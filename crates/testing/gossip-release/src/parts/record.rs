@@ -63,6 +63,7 @@ impl<'a> Record<'a> {
         let finished = steps.last().map_or(0, |(count, _)| *count);
         let unfinished = rows.split_off(finished);
         rows.extend(unfinished.into_iter().filter(Row::has_finding));
+
         // The machine or its tools may have changed since the interruption.
         facts.0.extend(Facts::of_this_machine()?.0);
         facts.0 = rows::distinct(facts.0);
@@ -172,7 +173,8 @@ impl<'a> Record<'a> {
         self.save()
     }
 
-    /// Adds the rows from one program's result file. A missing file, or an exit code that is worse than the rows, adds a row too.
+    /// Adds the rows from one program's result file. A missing file, or an exit code that is worse than the rows, adds
+    /// a row too.
     pub(super) fn add_result(&mut self, part: Part, exit: Exit, log: &str, rows: Result<Vec<Row>>) -> Result<()> {
         let whole = |status: Validity, problem: &str| {
             Row::new(part, "entire part", Verdict::Test(status), format!("{exit}, {problem}; see {log}"))
@@ -229,6 +231,7 @@ impl<'a> Record<'a> {
         if let Some(Clock { part, started, earlier }) = self.clock {
             self.facts.set_seconds(part, earlier.saturating_add(started.elapsed().as_secs()));
         }
+
         let out = &self.settings.out;
         process::write(&out.join(rows::FILE), &rows::to_tsv(&self.rows))?;
         let steps: String = self.steps.iter().map(|(count, name)| format!("{count}\t{name}\n")).collect();

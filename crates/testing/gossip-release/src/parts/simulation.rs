@@ -58,10 +58,12 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     const LOG: &str = "sim-client.log";
     let seed = plan::seed_for(&record.settings.master_seed, ["simulation", plan::CLIENT_SIMULATION]).to_string();
     let options = ["--seed", &seed, "--seconds", &sweep_seconds(record.settings).to_string()];
+
     let started = Instant::now();
     let mut command = process::command("tools/sim-client");
     command.args(options).env("GOSSIP_STORE", record.new_path(plan::CLIENT_SIMULATION)?);
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
+
     let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
     record.add(Row {
         command: format!("make sim-client ARGS='{}'", options.join(" ")),
@@ -96,6 +98,7 @@ fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
         Ok(Next::Continue)
     };
     let all_started = pool::run(&mut workers, numbers, |(), number| sweep(settings, level, number), finish);
+
     merge_coverage(&mut jobs);
     for Job { exit, log, levels } in jobs {
         record.add_result(Part::Simulation, exit, &log, levels.map(|levels| levels.into_iter().map(row).collect()))?;
@@ -110,6 +113,7 @@ fn sweep(settings: &Settings, level: &str, number: u64) -> Result<Job> {
     let seconds = sweep_seconds(settings);
     let log = format!("simulation-{name}.log");
     let file = process::new_path(&settings.out, &format!("simulation-{name}.json"))?;
+
     let mut command = process::command(PROGRAM);
     command.args(["sweep", "--levels", level, "--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
     // Missing coverage means that the sweep was too short. That is an unknown verdict, not a violation.

@@ -117,6 +117,7 @@ impl Document<'_> {
         for name in [environment::COMMIT, environment::PROGRAMS, environment::MASTER_SEED] {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
+
         let seconds = Part::ALL.into_iter().filter_map(|part| self.facts.seconds(part)).reduce(u64::saturating_add);
         writeln!(f, "| running time | {} |", time(seconds))?;
         let interruptions = self.facts.values(environment::RESUMED).len();
@@ -126,11 +127,13 @@ impl Document<'_> {
                 "| interruptions | {interruptions}; the tests in progress ran again, and may have lost a failure |"
             )?;
         }
+
         writeln!(f, "| runs on real nodes | {} |", self.runs())?;
         let shipped = Part::WITH_CLUSTER.map(|part| self.shipped_settings(part));
         writeln!(f, "| runs with shipped settings | {} |", shipped.join(", "))?;
         writeln!(f, "| longest outage with a healthy majority | {} |", self.longest_outage(counts::HEALTHY_OUTAGE_MS))?;
         writeln!(f, "| longest outage | {} |", self.longest_outage(counts::OUTAGE_MS))?;
+
         let coverage = coverage::summary(&rows::total_counts(Part::Local, self.rows));
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Part::Mutants))?;
@@ -214,6 +217,7 @@ impl fmt::Display for Document<'_> {
         f.write_str(&rows::list("Not tested", self.untested))?;
         self.parts(f)?;
         self.environment(f)?;
+
         // The release workflow truncates the release notes at this marker.
         writeln!(f, "\n<!-- rows -->\n")?;
         writeln!(

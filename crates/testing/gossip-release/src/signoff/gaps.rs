@@ -21,10 +21,12 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
     if !matches!(facts.values(environment::PROGRAMS)[..], [origin] if origin != programs::BUILT) {
         gaps.push("the parts local and jepsen did not test one archive from `make dist`".into());
     }
+
     for part in Purpose::Signoff.parts() {
         let mut add = |text: String| gaps.push(format!("part {}: {text}", part.name()));
         let of_part = rows.iter().filter(|row| row.part == part);
         let (skipped, ran): (Vec<&Row>, Vec<&Row>) = of_part.partition(|row| row.verdict == Verdict::Skipped);
+
         for row in &skipped {
             add(format!("{}, {}", format!("skipped {}", row.what).trim_end(), row.note));
         }
@@ -34,21 +36,12 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
             }
             continue;
         }
-        for (kind, names) in missing(part, &ran)?.into_iter().filter(|(_, names)| !names.is_empty()) {
+
+        for (kind, names) in missing_runs(part, &ran)?.into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
         if Part::WITH_CLUSTER.contains(&part) {
-            let counts = rows::total_counts(part, ran);
-            let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
-            let is_unchecked = |guarantee: &_| guarantees::events(*guarantee, part, rows) == 0;
-            let unchecked = guarantees::all().filter(is_unchecked).map(|guarantee| guarantee.id).collect();
-            let mut lists: Vec<(&str, Vec<&str>)> = vec![("guarantees that no run checked under faults", unchecked)];
-            if part == Part::Local {
-                let unreached = Event::ALL.iter().map(|event| event.name()).filter(is_zero).collect();
-                lists.push(("rare events that no run reached", unreached));
-                lists.push(("RPCs and reasons that no run covered", coverage::missing(&counts)));
-            }
-            for (kind, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+            for (kind, names) in missing_coverage(part, rows).into_iter().filter(|(_, names)| !names.is_empty()) {
                 add(format!("{kind}: {}", names.join(", ")));
             }
         }
@@ -56,13 +49,30 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
     Ok(gaps)
 }
 
+/// The names of what the runs on real nodes had to reach and did not, by kind.
+fn missing_coverage(part: Part, rows: &[Row]) -> Vec<(&'static str, Vec<&'static str>)> {
+    let is_unchecked = |guarantee: &_| guarantees::events(*guarantee, part, rows) == 0;
+    let unchecked = guarantees::all().filter(is_unchecked).map(|guarantee| guarantee.id).collect();
+    let mut lists = vec![("guarantees that no run checked under faults", unchecked)];
+
+    if part == Part::Local {
+        let counts = rows::total_counts(part, rows.iter().filter(|row| row.verdict != Verdict::Skipped));
+        let is_zero = |name: &&str| counts.get(*name).is_none_or(|count| *count == 0);
+        let unreached = Event::ALL.iter().map(|event| event.name()).filter(is_zero).collect();
+        lists.push(("rare events that no run reached", unreached));
+        lists.push(("RPCs and reasons that no run covered", coverage::missing(&counts)));
+    }
+    lists
+}
+
 /// The names of the required runs without a row, by kind.
-fn missing(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>> {
+fn missing_runs(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>> {
     let named =
         |names: Vec<String>| names.into_iter().filter(|name| rows.iter().all(|row| row.what != *name)).collect();
     let runs = |runs: &[Run], name: fn(&Run) -> String| -> Vec<String> {
         runs.iter().filter(|run| !rows.iter().any(|row| covers(row, run))).map(name).collect()
     };
+
     Ok(match part {
         Part::Test | Part::Maelstrom | Part::CargoMutants | Part::Soak | Part::Fuzz | Part::Cost => Vec::new(),
         Part::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
@@ -78,11 +88,13 @@ fn missing(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<String>)>
             let acceptance_runs = if part == Part::Jepsen { &plan::acceptance_runs()[..] } else { &[] };
             let Suite { workloads, mut nemeses } = plan::suite(part)?;
             nemeses.retain(|nemesis| rows.iter().all(|row| row.nemesis != *nemesis));
+
             let mut pairs = Vec::new();
             for &(nemesis, nodes) in plan::main_nemeses(part) {
                 let required = workloads.iter().filter(|workload| plan::is_required(workload, nemesis));
                 pairs.extend(required.map(|workload| Run { nodes, ..Run::new(workload, &nemesis.name(), 1) }));
             }
+
             let long_name = |run: &Run| format!("{} on {} nodes for {} s", pair_name(run), run.nodes, run.seconds);
             vec![
                 ("pairs of workload and nemesis", runs(&pairs, pair_name)),

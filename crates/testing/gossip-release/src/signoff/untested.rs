@@ -27,6 +27,7 @@ pub(super) fn find(rows: &[Row]) -> Result<Vec<String>> {
             lines.push(format!("{missing} of the {total} pairs of workload and nemesis in the part {}.", part.name()));
         }
     }
+
     let bugs = plan::jepsen_mutants().filter(|bug| ran(Part::JepsenMutants).all(|row| row.what != bug.label())).count();
     if bugs > 0 {
         lines.push(format!("{bugs} of the {} searches for planted bugs in Jepsen.", plan::jepsen_mutants().count()));
@@ -34,10 +35,12 @@ pub(super) fn find(rows: &[Row]) -> Result<Vec<String>> {
     if !ran(Part::Test).any(|row| row.command.starts_with("SEARCH_SEEDS")) {
         lines.push("Whether the simulator finds its planted bugs without their stored seeds.".into());
     }
+
     let parts: Vec<&str> = Part::ALL.into_iter().filter(|part| ran(*part).next().is_none()).map(Part::name).collect();
     if !parts.is_empty() {
         lines.push(format!("These parts: {}.", parts.join(", ")));
     }
+
     let exceptions: Vec<&str> = coverage::EXCEPTIONS.iter().map(|(name, _)| *name).collect();
     lines.push(format!("The contract coverage leaves out {}.", exceptions.join(", ")));
     lines.extend(LIMITS.map(str::to_owned));

@@ -2,8 +2,8 @@
 
 use crate::checkout::Checkout;
 
-/// The stub lists nine mutations, and writes the selected ones to the file `outcome`. Like the tool, it also runs a tenth, which
-/// `--re` does not filter, unless an earlier run has caught it.
+/// The stub lists nine mutations, and writes the selected ones to the file `outcome`. Like the tool, it also runs a
+/// tenth, which `--re` does not filter, unless an earlier run has caught it.
 fn checkout(outcome: &str) -> Checkout {
     let checkout = Checkout::new();
     let script = r#"

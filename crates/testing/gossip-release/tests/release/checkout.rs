@@ -75,8 +75,8 @@ impl Checkout {
         fs::write(path, text).expect("written");
     }
 
-    /// Creates or replaces a program. Another process writes the file, because a file that this process has open cannot be run
-    /// while a concurrent test is between fork and exec.
+    /// Creates or replaces a program. Another process writes the file, because a file that this process has open cannot
+    /// be run while a concurrent test is between fork and exec.
     pub(crate) fn script(&self, name: &str, body: &str) {
         self.write(&format!("{name}.new"), &format!("#!/usr/bin/env bash\n{body}\n"));
         self.expect(0, &format!("rm -f {name} && install {name}.new {name}"));

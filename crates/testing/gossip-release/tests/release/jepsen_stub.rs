@@ -6,8 +6,8 @@ use gossip_harness::result::RunResult;
 
 use crate::checkout::Checkout;
 
-/// Runs the next prepared script for `WORKLOAD.NEMESIS.MUTANT`, and logs its arguments in `calls`. A batch does so for each line,
-/// and logs its cluster in `batches`. In a script, `$$` is the process that stands for the JVM.
+/// Runs the next prepared script for `WORKLOAD.NEMESIS.MUTANT`, and logs its arguments in `calls`. A batch does so for
+/// each line, and logs its cluster in `batches`. In a script, `$$` is the process that stands for the JVM.
 const RUN: &str = r#"
 run() {
     echo "$*" >>calls

@@ -1,7 +1,7 @@
 //! Tests that every verdict reaches the exit code, the nightly results and the sign-off.
 //!
-//! The tests run the real scripts and programs in a temporary checkout. They need the other crates' binaries, so run them with
-//! `tools/selftest`. Only what needs containers, a JVM or a build is replaced by a stub.
+//! The tests run the real scripts and programs in a temporary checkout. They need the other crates' binaries, so run
+//! them with `tools/selftest`. Only what needs containers, a JVM or a build is replaced by a stub.
 
 mod cargo_mutants;
 mod checkout;

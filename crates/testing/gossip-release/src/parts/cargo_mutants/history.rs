@@ -49,8 +49,8 @@ impl History {
     }
 }
 
-/// A name is `file:line:column: change`. Its key has the line's text in place of the position, so that it survives edits
-/// elsewhere in the file. A number distinguishes equal changes to equal lines.
+/// A name is `file:line:column: change`. Its key has the line's text in place of the position, so that it survives
+/// edits elsewhere in the file. A number distinguishes equal changes to equal lines.
 fn keys<'a>(names: impl Iterator<Item = &'a str>) -> HashMap<String, String> {
     let mut sources: HashMap<&str, String> = HashMap::new();
     let mut counts: HashMap<String, usize> = HashMap::new();
