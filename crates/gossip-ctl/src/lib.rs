@@ -104,27 +104,15 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
     let Cli { global, command } = cli;
     // Created on demand, because some commands need neither a cluster nor the TLS files.
     let client = || client(&global);
-    let call = match command {
-        Command::Status => {
-            let client = client()?;
-            let nodes = call::statuses(&client).await;
-            let first = nodes.iter().find(|(_, status)| status.as_ref().is_ok_and(|status| !status.loading));
-            let leader = show::leader(&nodes).map(|(endpoint, _)| endpoint);
-            let view = match leader.or(first.map(|(endpoint, _)| endpoint.as_str())) {
-                Some(endpoint) => client.pinned(endpoint).view().await.ok(),
-                None => None,
-            };
-            print(out, &global, &show::statuses(&nodes, view.as_ref()))?;
-            return Failure::check_responses(nodes);
-        }
+
+    match command {
+        Command::Status => print_status(&client()?, &global, out).await,
         Command::Members => {
             let views = call::views(&client()?).await;
             print(out, &global, &show::views(&views))?;
-            return Failure::check_responses(views);
+            Failure::check_responses(views)
         }
-        Command::Watch { run } | Command::Run(RunCommand::Watch { run }) => {
-            return watch(&client()?, &global, &run, out).await;
-        }
+        Command::Watch { run } => watch(&client()?, &global, &run, out).await,
         Command::Work { args, preview } => {
             let outcome = if preview.dry_run {
                 work::dry_run(&client()?, global.json, &args, out).await
@@ -132,16 +120,16 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
                 work::work(client()?, global.json, has_timeout, args).await
             };
             logs::finish();
-            return outcome;
+            outcome
         }
         Command::Lock(command) => {
             let outcome = work::lock(&client()?, &command).await;
             logs::finish();
-            return outcome;
+            outcome
         }
         Command::Locks => {
             let locks = locks::list(&reader(&client()?, &global), global.consistency()).await?;
-            return Ok(print(out, &global, &locks)?);
+            Ok(print(out, &global, &locks)?)
         }
         Command::Quota { command } => {
             let client = reader(&client()?, &global);
@@ -150,64 +138,80 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
                 Some(QuotaCommand::Set(change)) => outcome::mutate(op, quota::set(&client, op, change)).await?,
                 None => outcome::with_index(quota::show(&client, global.consistency())).await?,
             };
-            return Ok(print(out, &global, &report)?);
+            Ok(print(out, &global, &report)?)
         }
-        Command::Wait(args) => return job::wait::wait(&client()?, &args, global.json, has_timeout, out).await,
-        Command::Todo => return work::todo::todo(io::stdin().lock(), out),
+        Command::Wait(args) => job::wait::wait(&client()?, &args, global.json, has_timeout, out).await,
+        Command::Todo => work::todo::todo(io::stdin().lock(), out),
         Command::Check(command) => {
             let (report, is_fast) = check::check(&client()?, &command).await?;
             print(out, &global, &report)?;
-            return is_fast.then_some(()).ok_or(Failure::TooSlow);
+            is_fast.then_some(()).ok_or(Failure::TooSlow)
         }
-        Command::Digest => return digest::compare(&client()?, &global, out).await,
-        Command::Run(RunCommand::Results(command)) => return results::print(&client()?, &global, command, out).await,
-        Command::Backup { file } => return backup::backup(&client()?, &global, &file, out).await,
-        Command::Certs(command) => return certs::certs(&global, &command, out),
-        Command::Cluster(command) => Call::Cluster(command),
-        Command::Run(RunCommand::Create(command)) => {
-            let client = client()?;
-            let report = create::create(&client, op_id(&client, &global), command, global.json).await?;
-            return Ok(print(out, &global, &report)?);
-        }
-        Command::Run(RunCommand::Add(command)) => {
-            let client = client()?;
-            return Ok(print(out, &global, &pool::items::add(&client, op_id(&client, &global), command).await?)?);
-        }
-        Command::Run(RunCommand::Remove(command)) => {
-            let client = client()?;
-            return Ok(print(out, &global, &pool::items::remove(&client, op_id(&client, &global), command).await?)?);
-        }
-        Command::Run(RunCommand::List) => {
-            let client = reader(&client()?, &global);
-            return Ok(print(out, &global, &outcome::with_index(runs::list(&client, global.consistency())).await?)?);
-        }
-        Command::Run(RunCommand::Get { run }) => {
-            let client = reader(&client()?, &global);
-            let report = outcome::with_index(runs::get(&client, &run, global.consistency())).await?;
-            return Ok(print(out, &global, &report)?);
-        }
-        Command::Run(RunCommand::Call(command)) => Call::Run(command),
-        Command::Run(RunCommand::Job(command)) => {
-            return Ok(print(out, &global, &job_command(&client()?, &global, command).await?)?);
-        }
-        Command::Tenants => Call::Tenants,
+        Command::Digest => digest::compare(&client()?, &global, out).await,
+        Command::Backup { file } => backup::backup(&client()?, &global, &file, out).await,
+        Command::Certs(command) => certs::certs(&global, &command, out),
+        Command::Run(command) => run_command(&client()?, &global, command, out).await,
+        Command::Cluster(command) => call_and_print(&client()?, &global, Call::Cluster(command), out).await,
+        Command::Tenants => call_and_print(&client()?, &global, Call::Tenants, out).await,
         Command::Shard(command) => {
-            if let ShardCommand::Register { shards, .. } = &command {
-                for warning in ranges::validate(shards).map_err(Failure::Usage)? {
-                    // With --json, stderr is reserved for the error object.
-                    let _ = (!global.json).then(|| writeln!(io::stderr(), "gossipctl: {warning}"));
-                }
-            }
-            Call::Shard(command)
+            check_ranges(&command, &global)?;
+            call_and_print(&client()?, &global, Call::Shard(command), out).await
         }
-        Command::Lease(command) => Call::Lease(command),
+        Command::Lease(command) => call_and_print(&client()?, &global, Call::Lease(command), out).await,
+    }
+}
+
+async fn print_status(client: &Client, global: &Global, out: &mut dyn Write) -> Result<(), Failure> {
+    let nodes = call::statuses(client).await;
+
+    let first = nodes.iter().find(|(_, status)| status.as_ref().is_ok_and(|status| !status.loading));
+    let leader = show::leader(&nodes).map(|(endpoint, _)| endpoint);
+    let view = match leader.or(first.map(|(endpoint, _)| endpoint.as_str())) {
+        Some(endpoint) => client.pinned(endpoint).view().await.ok(),
+        None => None,
     };
-    let client = client()?;
-    let op = op_id(&client, &global);
-    let report = call::call(&client, &global, op, call).await;
+
+    print(out, global, &show::statuses(&nodes, view.as_ref()))?;
+    Failure::check_responses(nodes)
+}
+
+/// Executes a subcommand of `gossipctl run`.
+async fn run_command(
+    client: &Client,
+    global: &Global,
+    command: RunCommand,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let consistency = global.consistency();
+    let report = match command {
+        RunCommand::Watch { run } => return watch(client, global, &run, out).await,
+        RunCommand::Results(command) => return results::print(client, global, command, out).await,
+        RunCommand::Call(command) => return call_and_print(client, global, Call::Run(command), out).await,
+        RunCommand::Create(command) => create::create(client, op_id(client, global), command, global.json).await?,
+        RunCommand::Add(command) => pool::items::add(client, op_id(client, global), command).await?,
+        RunCommand::Remove(command) => pool::items::remove(client, op_id(client, global), command).await?,
+        RunCommand::List => outcome::with_index(runs::list(&reader(client, global), consistency)).await?,
+        RunCommand::Get { run } => outcome::with_index(runs::get(&reader(client, global), &run, consistency)).await?,
+        RunCommand::Job(command) => job_command(client, global, command).await?,
+    };
+    Ok(print(out, global, &report)?)
+}
+
+fn check_ranges(command: &ShardCommand, global: &Global) -> Result<(), Failure> {
+    let ShardCommand::Register { shards, .. } = command else { return Ok(()) };
+    for warning in ranges::validate(shards).map_err(Failure::Usage)? {
+        // With --json, stderr is reserved for the error object.
+        let _ = (!global.json).then(|| writeln!(io::stderr(), "gossipctl: {warning}"));
+    }
+    Ok(())
+}
+
+async fn call_and_print(client: &Client, global: &Global, call: Call, out: &mut dyn Write) -> Result<(), Failure> {
+    let op = op_id(client, global);
+    let report = call::call(client, global, op, call).await;
     let report =
         report.map_err(|(error, is_mutation)| Failure::Call { error: error.into(), op: is_mutation.then_some(op) })?;
-    Ok(print(out, &global, &report)?)
+    Ok(print(out, global, &report)?)
 }
 
 fn op_id(client: &Client, global: &Global) -> OpId {

@@ -6,7 +6,7 @@ use super::queue::{MILLI, SECOND};
 use super::request::Request;
 use super::{Event, World};
 use crate::faults::Fault;
-use crate::faults::schedule::{Action, Target};
+use crate::faults::schedule::{Action, Planned, Target};
 
 impl World {
     pub(super) fn start_fault(&mut self, number: usize) {
@@ -14,6 +14,7 @@ impl World {
         if self.finish.is_some() || is_late {
             return;
         }
+
         if let Action::Permanent(target, failure) = self.schedule[number].action {
             let place = self.admit_to_minority(number, target, failure);
             self.schedule[number].action = failure.action(place, &self.options);
@@ -23,59 +24,8 @@ impl World {
         self.trace.mark(now, 0x700 | number as u64);
         let place = self.target_node(&planned.action);
         self.fault_targets[number] = place;
-        let took_effect = match &planned.action {
-            Action::Cut(links) => {
-                self.net.cut(links, planned.fault, true);
-                true
-            }
-            Action::Slow(links, slowness) => {
-                self.net.slow(links, *slowness);
-                true
-            }
-            Action::Narrow(rate) => {
-                self.net.capacity.narrow(Some(*rate));
-                true
-            }
-            Action::Distant(latency) => {
-                self.net.capacity.set_latency(*latency, now);
-                true
-            }
-            Action::LoseEntries(links) => {
-                self.net.lose_entries(links);
-                true
-            }
-            Action::Hold(links) => {
-                self.delays.hold(links);
-                true
-            }
-            Action::Flap { .. } => {
-                self.flap(number, true);
-                true
-            }
-            Action::Triggered(triggered) => return self.delays.arm(triggered.trigger, number),
-            Action::CutWorker(worker) => {
-                self.net.cut_worker(*worker, true);
-                true
-            }
-            Action::WorkerRate(worker, rate) => {
-                self.workers[*worker].clock.set_rate(now, *rate);
-                true
-            }
-            Action::PauseWorker(worker) => {
-                self.workers[*worker].stop(now);
-                true
-            }
-            Action::KillAll => {
-                let any_running = self.machines.iter().any(|machine| machine.process.is_some());
-                (0..self.machines.len()).for_each(|place| self.kill(place));
-                any_running
-            }
-            Action::SetBack(place) => self.set_back(number, *place),
-            Action::Replace(place) => self.replace_if_safe(*place),
-            Action::Transfer(place) => self.transfer(*place),
-            Action::Nothing => false,
-            action => place.is_some_and(|place| self.start_machine_fault(place, action)),
-        };
+
+        let took_effect = self.apply_fault(number, &planned, place);
         if !took_effect {
             // A machine keeps its new clock rate for its next process, so the history checker must know the rate.
             if matches!(planned.action, Action::Rate(..)) {
@@ -83,6 +33,7 @@ impl World {
             }
             return;
         }
+
         if let (Action::Pause(_), Some(place)) = (&planned.action, place) {
             self.delays.expect_resume(place, now + planned.lasts);
         }
@@ -90,6 +41,39 @@ impl World {
         self.trace.line(now, || format!("FAULT #{number} {planned}{}", describe_target(place)));
         self.record_fault(&planned, place);
         self.queue.after(planned.lasts, Event::FaultEnd(number));
+    }
+
+    /// Returns whether the fault has taken effect. A triggered fault has not, because it waits for its trigger.
+    fn apply_fault(&mut self, number: usize, planned: &Planned, place: Option<usize>) -> bool {
+        let now = self.queue.now();
+
+        match &planned.action {
+            Action::Cut(links) => self.net.cut(links, planned.fault, true),
+            Action::Slow(links, slowness) => self.net.slow(links, *slowness),
+            Action::Narrow(rate) => self.net.capacity.narrow(Some(*rate)),
+            Action::Distant(latency) => self.net.capacity.set_latency(*latency, now),
+            Action::LoseEntries(links) => self.net.lose_entries(links),
+            Action::Hold(links) => self.delays.hold(links),
+            Action::Flap { .. } => self.flap(number, true),
+            Action::CutWorker(worker) => self.net.cut_worker(*worker, true),
+            Action::WorkerRate(worker, rate) => self.workers[*worker].clock.set_rate(now, *rate),
+            Action::PauseWorker(worker) => self.workers[*worker].stop(now),
+            Action::Triggered(triggered) => {
+                self.delays.arm(triggered.trigger, number);
+                return false;
+            }
+            Action::KillAll => {
+                let any_running = self.machines.iter().any(|machine| machine.process.is_some());
+                (0..self.machines.len()).for_each(|place| self.kill(place));
+                return any_running;
+            }
+            Action::SetBack(place) => return self.set_back(number, *place),
+            Action::Replace(place) => return self.replace_if_safe(*place),
+            Action::Transfer(place) => return self.transfer(*place),
+            Action::Nothing => return false,
+            action => return place.is_some_and(|place| self.start_machine_fault(place, action)),
+        }
+        true
     }
 
     /// Coverage counts only faults that had an effect. Most faults are therefore counted later,
