@@ -110,17 +110,17 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measureme
     for number in 0..WORKERS {
         workers.spawn(work(client.clone(), run.to_owned(), name(number), stopped.clone()));
     }
-    let mut took = Vec::new();
+    let mut latencies = Vec::new();
     while let Some(worked) = workers.join_next().await {
         match worked {
-            Ok(worked) => took.extend(worked?),
+            Ok(worked) => latencies.extend(worked?),
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),
         }
     }
 
     let seconds = begun.elapsed().as_secs_f64();
-    took.sort_unstable();
-    Ok(Measurements { seconds, latencies: took, elections: self::term(client).await.saturating_sub(term) })
+    latencies.sort_unstable();
+    Ok(Measurements { seconds, latencies, elections: self::term(client).await.saturating_sub(term) })
 }
 
 /// The highest Raft term that any node reports. Each election increments it.

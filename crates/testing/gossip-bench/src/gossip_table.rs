@@ -55,7 +55,7 @@ pub(crate) fn print(largest: u64) {
             print_changes(size.nodes, loss, &changes(size.nodes, loss, size.changes, 1));
         }
     }
-    print_troubles(&sizes);
+    print_false_positives(&sizes);
     println!();
 }
 
@@ -94,7 +94,7 @@ fn print_costs(sizes: &[Size]) {
 }
 
 /// Measures how a faulty node affects the healthy ones.
-fn print_troubles(sizes: &[Size]) {
+fn print_false_positives(sizes: &[Size]) {
     println!(
         "\nWith one faulty node: false suspicions per run (mean / max), and healthy nodes declared dead in all runs."
     );

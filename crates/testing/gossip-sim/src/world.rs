@@ -180,7 +180,7 @@ pub struct World {
     /// The number of workers that have steps left.
     busy: usize,
     /// When the last scheduled fault ends.
-    calm_at: Nanos,
+    faults_end_at: Nanos,
     tokens: u64,
     attempts: u64,
     operations: u64,
@@ -221,7 +221,7 @@ impl World {
         let of_workers = workers.iter().map(|worker| rate_fault(worker.clock.rate(), Fault::WorkerRate));
         of_nodes.chain(of_workers).flatten().for_each(|fault| reach.fault(fault));
 
-        let calm_at = schedule.iter().map(|planned| planned.at + planned.lasts).max().unwrap_or(0);
+        let faults_end_at = schedule.iter().map(|planned| planned.at + planned.lasts).max().unwrap_or(0);
         World {
             net: Net::new(&options),
             delays: Delays::new(&options),
@@ -258,7 +258,7 @@ impl World {
             backup: None,
             settled_at: 0,
             finish: None,
-            calm_at,
+            faults_end_at,
             tokens: 0,
             attempts: 0,
             operations: 0,
@@ -388,7 +388,7 @@ impl World {
                 }
             }
             None => {
-                let calm = now >= self.calm_at && self.busy == 0;
+                let calm = now >= self.faults_end_at && self.busy == 0;
                 if calm || now >= 2 * self.options.fault_phase + 4 * SECOND {
                     self.heal();
                 }
@@ -450,7 +450,7 @@ impl World {
         Caller { party, attempt: self.attempts }
     }
 
-    fn met(&mut self, rare: Rare) {
+    fn count_event(&mut self, rare: Rare) {
         self.reach.event(rare);
     }
 }

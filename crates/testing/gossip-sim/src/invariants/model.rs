@@ -108,8 +108,8 @@ impl Model {
         leases.iter().any(|held| {
             let ([tenant, run, name], fence) = held;
             let shard = self.service.run(tenant, run).and_then(|run| run.shards.get(name));
-            let over = |shard: &service::Shard| shard.lease.is_some() && shard.live(self.moment()).is_none();
-            self.taken_over.contains(held) || shard.is_some_and(|shard| shard.fence == *fence && over(shard))
+            let has_expired = |shard: &service::Shard| shard.lease.is_some() && shard.live(self.moment()).is_none();
+            self.taken_over.contains(held) || shard.is_some_and(|shard| shard.fence == *fence && has_expired(shard))
         })
     }
 

@@ -122,11 +122,11 @@ impl World {
             let planned = &mut self.schedule[number];
             let Action::Triggered(triggered) = planned.action else { unreachable!("only triggered faults are armed") };
             planned.action = triggered.action(from, to, self.machines.len());
-            self.calm_at = self.calm_at.max(now + triggered.delay + planned.lasts);
+            self.faults_end_at = self.faults_end_at.max(now + triggered.delay + planned.lasts);
             self.queue.after(triggered.delay, Event::FaultStart(number));
         }
         self.reach.fault(Fault::Triggered);
-        self.met(Rare::fault_at(trigger));
+        self.count_event(Rare::fault_at(trigger));
         self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
     }
 

@@ -29,7 +29,7 @@ type LastResult = Option<Result<Reply, Failure>>;
 pub(super) struct Finish {
     pub(super) began: Nanos,
     stage: Stage,
-    heard: LastResult,
+    last_result: LastResult,
     /// Runs that are not known to have ended.
     open: VecDeque<RunSummary>,
     /// All recorded runs.
@@ -38,7 +38,7 @@ pub(super) struct Finish {
 
 impl Finish {
     fn new(began: Nanos) -> Self {
-        Finish { began, stage: Stage::ListRuns, heard: None, open: VecDeque::new(), recorded_runs: Vec::new() }
+        Finish { began, stage: Stage::ListRuns, last_result: None, open: VecDeque::new(), recorded_runs: Vec::new() }
     }
 }
 
@@ -88,10 +88,10 @@ impl World {
     }
 
     /// Passes an operation's result to the scanner or operator that sent it.
-    pub(super) fn heard(&mut self, party: usize, reply: Result<&Reply, Failure>) {
-        self.scanner_heard(party, reply);
+    pub(super) fn pass_on_result(&mut self, party: usize, reply: Result<&Reply, Failure>) {
+        self.handle_scanner_result(party, reply);
         if let Some(finish) = self.finish.as_mut().filter(|_| party == self.options.workers) {
-            finish.heard = Some(reply.cloned());
+            finish.last_result = Some(reply.cloned());
         }
     }
 
@@ -119,11 +119,11 @@ impl World {
         if !self.workers[self.options.workers].is_idle() {
             return;
         }
-        let heard = finish.heard.take();
+        let last_result = finish.last_result.take();
         match finish.stage.clone() {
-            Stage::ListRuns => self.list_runs(heard),
-            Stage::ListShards => self.list_shards(heard),
-            Stage::Drive if matches!(heard, Some(Err(failure)) if self.may_be_limited(failure)) => {
+            Stage::ListRuns => self.list_runs(last_result),
+            Stage::ListShards => self.list_shards(last_result),
+            Stage::Drive if matches!(last_result, Some(Err(failure)) if self.may_be_limited(failure)) => {
                 self.order(Op::SetRunLimit { limit: None }, 0);
             }
             Stage::Drive => self.ask(
@@ -133,8 +133,8 @@ impl World {
             ),
             Stage::Settle => self.settle(),
             Stage::Converge => self.converge(),
-            Stage::ReadRun { run, place } => self.read_run(run, place, heard),
-            Stage::ReadShards { run, place, status } => self.read_shards(run, place, status, heard),
+            Stage::ReadRun { run, place } => self.read_run(run, place, last_result),
+            Stage::ReadShards { run, place, status } => self.read_shards(run, place, status, last_result),
         }
     }
 
@@ -161,8 +161,8 @@ impl World {
         self.begin(self.options.workers, Draft::submit(command, wait));
     }
 
-    fn list_runs(&mut self, heard: LastResult) {
-        let Some(Ok(Reply::Read { view: Ok(View::Runs { runs, .. }), .. })) = heard else {
+    fn list_runs(&mut self, last_result: LastResult) {
+        let Some(Ok(Reply::Read { view: Ok(View::Runs { runs, .. }), .. })) = last_result else {
             return self.ask(Query::Runs { after: None, limit: 1000 }, None, Stage::ListRuns);
         };
         let Some(finish) = &mut self.finish else { return };
@@ -194,7 +194,7 @@ impl World {
             true if scanning => (Stage::ListRuns, POLL_INTERVAL),
             true if self.liveness.is_active() => {
                 if self.liveness.has_faults() {
-                    self.met(Rare::MajorityFinished);
+                    self.count_event(Rare::MajorityFinished);
                 }
                 return self.heal();
             }
@@ -205,8 +205,8 @@ impl World {
     }
 
     /// Advances the first unfinished shard. If there is none, ends the run.
-    fn list_shards(&mut self, heard: LastResult) {
-        let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), .. })) = heard else {
+    fn list_shards(&mut self, last_result: LastResult) {
+        let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), .. })) = last_result else {
             // A late deletion may have arrived, so list the runs again.
             if let Some(finish) = &mut self.finish {
                 finish.stage = Stage::ListRuns;
@@ -269,7 +269,7 @@ impl World {
             return self.queue.after(POLL_INTERVAL, Event::Finish);
         }
         if self.options.builds == Builds::Upgraded {
-            self.met(Rare::Upgraded);
+            self.count_event(Rare::Upgraded);
         }
         self.read_next(0, 0);
     }
@@ -293,19 +293,19 @@ impl World {
         recorded_runs.cloned().unwrap_or_else(|| self.directory.first_run())
     }
 
-    fn read_run(&mut self, run: usize, place: usize, heard: LastResult) {
+    fn read_run(&mut self, run: usize, place: usize, last_result: LastResult) {
         let name = self.recorded_run(run);
-        let Some(Ok(Reply::Read { view: Ok(View::Run(summary)), applied })) = heard else {
-            return self.not_read(run, place, name, heard);
+        let Some(Ok(Reply::Read { view: Ok(View::Run(summary)), applied })) = last_result else {
+            return self.not_read(run, place, name, last_result);
         };
         let query = Query::Shards { run: name, after: None, status: None, omit_metadata: false, limit: 1000 };
         self.ask(query, Some(place), Stage::ReadShards { run, place, status: (summary.status, applied) });
     }
 
-    fn read_shards(&mut self, run: usize, place: usize, status: (RunStatus, u64), heard: LastResult) {
+    fn read_shards(&mut self, run: usize, place: usize, status: (RunStatus, u64), last_result: LastResult) {
         let name = self.recorded_run(run);
-        let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), applied })) = heard else {
-            return self.not_read(run, place, name, heard);
+        let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), applied })) = last_result else {
+            return self.not_read(run, place, name, last_result);
         };
         let sent = history::run_read(&name, &self.machines[place].name);
         let value = history::run_seen(sent, status.0, &shards, applied);
@@ -316,8 +316,8 @@ impl World {
     }
 
     /// Retries a read until it gets a response. "Not found" counts as a response, and goes into the history.
-    fn not_read(&mut self, run: usize, place: usize, name: RunId, heard: LastResult) {
-        let Some(Err(Failure { reason: reason @ "RUN_NOT_FOUND", place: at, .. })) = heard else {
+    fn not_read(&mut self, run: usize, place: usize, name: RunId, last_result: LastResult) {
+        let Some(Err(Failure { reason: reason @ "RUN_NOT_FOUND", place: at, .. })) = last_result else {
             return self.ask_run(run, place, name);
         };
         let sent = history::run_read(&name, &self.machines[place].name);

@@ -87,7 +87,7 @@ impl World {
         }
         let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");
 
-        let talk = GossipNode {
+        let gossip = GossipNode {
             node,
             next_publish: time,
             published: 0,
@@ -96,7 +96,7 @@ impl World {
             wake: Nanos::MAX,
         };
         if let Some(process) = &mut machine.process {
-            process.talk = Some(talk);
+            process.gossip = Some(gossip);
         }
 
         self.publish(place);
@@ -108,9 +108,9 @@ impl World {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
         let Some(process) = &mut machine.process else { return };
-        let Some(talk) = &mut process.talk else { return };
-        talk.next_publish = machine.clock.read(now) + PUBLISH;
-        talk.published += 1;
+        let Some(gossip) = &mut process.gossip else { return };
+        gossip.next_publish = machine.clock.read(now) + PUBLISH;
+        gossip.published += 1;
         let status = process.group.status();
         let role = match status.role {
             Role::Leader => "leader",
@@ -122,8 +122,8 @@ impl World {
         let nodes = &process.group.members().nodes;
         let members: Vec<NodeId> = nodes.iter().map(|member| member.id).collect();
         let peers = nodes.iter().map(|member| Peer { id: member.id, address: member.address.clone() });
-        let join = (members != talk.known_members).then(|| Input::Join { peers: peers.collect() });
-        talk.known_members = members;
+        let join = (members != gossip.known_members).then(|| Input::Join { peers: peers.collect() });
+        gossip.known_members = members;
         self.gossip(place, Input::Publish { key: keys::ROLE.into(), value: role.into() });
         if let Some(value) = leader {
             self.gossip(place, Input::Publish { key: keys::LEADER.into(), value });
@@ -153,10 +153,10 @@ impl World {
         let machine = &mut self.machines[place];
         let from = machine.id;
         let time = machine.clock.read(now);
-        let Some(talk) = machine.process.as_mut().and_then(|process| process.talk.as_mut()) else { return };
-        talk.node.handle(time, input).expect("nodes send only valid gossip");
+        let Some(gossip) = machine.process.as_mut().and_then(|process| process.gossip.as_mut()) else { return };
+        gossip.node.handle(time, input).expect("nodes send only valid gossip");
         let mut packets = Vec::new();
-        while let Some(output) = talk.node.poll() {
+        while let Some(output) = gossip.node.poll() {
             match output {
                 Output::Send { to, message } => packets.push(Packet { from, to, message: Box::new(message) }),
                 Output::Event(Change::MemberDead(_)) => self.reach.event(Rare::MemberDead),
@@ -189,19 +189,19 @@ impl World {
         }
         let machine = &mut self.machines[to];
         let Some(process) = machine.process.as_mut().filter(|_| machine.id == id) else { return };
-        let Some(talk) = &mut process.talk else { return };
+        let Some(gossip) = &mut process.gossip else { return };
         if process.stopped.is_none() {
             self.packets += 1;
             self.gossip(to, Input::Packet { from, message: *message });
-        } else if talk.inbox.len() < BACKLOG {
-            talk.inbox.push((from, message));
+        } else if gossip.inbox.len() < BACKLOG {
+            gossip.inbox.push((from, message));
         }
     }
 
     /// Handles the packets that arrived during a pause, and reschedules the timer.
     pub(super) fn resume_gossip(&mut self, place: usize) {
-        let talk = self.machines[place].process.as_mut().and_then(|process| process.talk.as_mut());
-        let Some(inbox) = talk.map(|talk| std::mem::take(&mut talk.inbox)) else { return };
+        let gossip = self.machines[place].process.as_mut().and_then(|process| process.gossip.as_mut());
+        let Some(inbox) = gossip.map(|gossip| std::mem::take(&mut gossip.inbox)) else { return };
         for (from, message) in inbox {
             self.gossip(place, Input::Packet { from, message: *message });
         }
@@ -210,8 +210,8 @@ impl World {
 
     /// Reschedules the gossip timer, after a pause or a change of the clock's rate.
     pub(super) fn replan_gossip(&mut self, place: usize) {
-        if let Some(talk) = self.machines[place].process.as_mut().and_then(|process| process.talk.as_mut()) {
-            talk.wake = Nanos::MAX;
+        if let Some(gossip) = self.machines[place].process.as_mut().and_then(|process| process.gossip.as_mut()) {
+            gossip.wake = Nanos::MAX;
         }
         self.plan_gossip(place);
     }
@@ -219,10 +219,10 @@ impl World {
     fn plan_gossip(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
-        let Some(talk) = machine.process.as_mut().and_then(|process| process.talk.as_mut()) else { return };
-        let Some(when) = machine.clock.when(talk.node.deadline().min(talk.next_publish), now) else { return };
-        if when < talk.wake {
-            talk.wake = when;
+        let Some(gossip) = machine.process.as_mut().and_then(|process| process.gossip.as_mut()) else { return };
+        let Some(when) = machine.clock.when(gossip.node.deadline().min(gossip.next_publish), now) else { return };
+        if when < gossip.wake {
+            gossip.wake = when;
             self.queue.at(when, Event::GossipWake { place, generation: machine.generation });
         }
     }
@@ -235,14 +235,14 @@ impl World {
             return;
         }
         let time = machine.clock.read(now);
-        let Some(talk) = machine.process.as_mut().and_then(|process| process.talk.as_mut()) else { return };
-        if talk.wake > now {
+        let Some(gossip) = machine.process.as_mut().and_then(|process| process.gossip.as_mut()) else { return };
+        if gossip.wake > now {
             return;
         }
-        talk.wake = Nanos::MAX;
-        if time >= talk.next_publish {
+        gossip.wake = Nanos::MAX;
+        if time >= gossip.next_publish {
             // The counters stop after the fault phase, so that the views can converge.
-            let increments = is_fault_phase && talk.published.is_multiple_of(COUNTER_INTERVAL);
+            let increments = is_fault_phase && gossip.published.is_multiple_of(COUNTER_INTERVAL);
             self.publish(place);
             if increments {
                 self.increment_counter(place);
@@ -287,9 +287,9 @@ impl World {
     /// This node's view of each current member: its status and its metadata. Removed nodes are omitted,
     /// because nodes that join later never learn of them (see `gossip_core::gossip::membership`).
     fn view(&self, place: usize) -> Option<Value> {
-        let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;
+        let gossip = self.machines[place].process.as_ref()?.gossip.as_ref()?;
         let mut seen = Map::new();
-        for (id, member) in talk.node.view().members {
+        for (id, member) in gossip.node.view().members {
             if !member.state.status.is_live() {
                 continue;
             }

@@ -65,14 +65,14 @@ impl World {
             outputs_until_crash: None,
             wake: Nanos::MAX,
             planned: Time::ZERO,
-            talk: None,
+            gossip: None,
             peer_builds: Default::default(),
         });
 
         self.trace.mark(now, 0x100 | place as u64);
         self.trace.line(now, || format!("n{} starts, generation {generation}, raft id {id}", place + 1));
         if generation > 1 {
-            self.met(Rare::Restart);
+            self.count_event(Rare::Restart);
             self.nemesis("start", place);
         }
 

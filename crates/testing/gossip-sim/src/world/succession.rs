@@ -66,7 +66,7 @@ impl World {
             successor.check_supersedes(&tenant, &run, &lease)?;
         }
 
-        self.met(Rare::Restored);
+        self.count_event(Rare::Restored);
         Ok(())
     }
 }

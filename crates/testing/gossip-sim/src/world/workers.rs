@@ -258,7 +258,9 @@ impl World {
         let now = self.queue.now();
         let scans = self.is_scanner(place);
         let contends = !scans && self.is_contender(place);
-        let over = now >= self.options.fault_phase.saturating_mul(2) || self.finish.is_some() || self.is_long_over(now);
+        let is_past_end =
+            now >= self.options.fault_phase.saturating_mul(2) || self.finish.is_some() || self.is_long_over(now);
+
         let worker = &mut self.workers[place];
         if let Some(late) = &mut worker.stopped {
             return late.push(Late::Step);
@@ -266,9 +268,10 @@ impl World {
         if worker.call.is_some() {
             return;
         }
-        if !scans && !contends && (worker.steps == 0 || over) {
+        if !scans && !contends && (worker.steps == 0 || is_past_end) {
             return self.retire_worker(place);
         }
+
         worker.steps = worker.steps.saturating_sub(1);
         let step = (place, worker.taken);
         worker.taken += 1;
@@ -435,13 +438,13 @@ impl World {
                 worker.retry_creation(command, failure);
             }
             worker.abandon_if_uncertain(command, true);
-            worker.lost(command, failure, definite);
+            worker.handle_failed_write(command, failure, definite);
             if !definite && !hidden {
                 worker.remember(command, call.first, self.operations, false);
             }
         }
 
-        self.heard(place, Err(failure));
+        self.pass_on_result(place, Err(failure));
         self.schedule_next(place);
     }
 
@@ -457,7 +460,7 @@ impl World {
             self.reach.event(Rare::WaitGranted);
         }
 
-        self.heard(place, Ok(&reply));
+        self.pass_on_result(place, Ok(&reply));
         let name = &self.workers[place].name;
         match (&call.ask, reply) {
             (Request::Submit { command, .. }, Reply::Applied(Ok(answer), at)) => {
@@ -472,7 +475,7 @@ impl World {
             }
             (Request::Query { .. }, Reply::Read { applied, view: Ok(view) }) => {
                 self.trace.line(now, || format!("{name} ok {f} at n{} applied {applied}", asked + 1));
-                return self.seen(place, call, applied, &view);
+                return self.handle_read(place, call, applied, &view);
             }
             _ => {}
         }

@@ -134,7 +134,7 @@ impl World {
             }
             11 if self.throwaway_runs.len() < throwaway::MOST => {
                 let run = throwaway::run_name(&name, worker.taken);
-                worker.intents = throwaway::life(&mut worker.rng, &name, &run);
+                worker.intents = throwaway::commands(&mut worker.rng, &name, &run);
                 self.throwaway_runs.insert(run);
                 worker.intents.pop_front().map(|command| Draft::submit(command, 0))
             }
@@ -180,9 +180,9 @@ impl Worker {
     /// Drops the leases that have expired on the worker's clock.
     pub(super) fn drop_expired(&mut self, now: Nanos) {
         let own = self.clock.read(now);
-        let over: Vec<LeaseRef> =
+        let expired: Vec<LeaseRef> =
             self.held.iter().filter(|lease| lease.believed_until <= own).map(|lease| lease.token.clone()).collect();
-        over.iter().for_each(|token| self.drop_lease(token));
+        expired.iter().for_each(|token| self.drop_lease(token));
     }
 
     /// A random operation under a lease.
@@ -302,22 +302,22 @@ impl Worker {
     fn malformed(&mut self, shard: ShardId) -> Op {
         let worker = self.name.clone();
         let lease = LeaseRef { shard: shard.clone(), worker: worker.clone(), fence: Fence(0) };
-        let over = usize::from(!self.rng.chance_ppm(250_000));
-        let long = |most: usize| vec![b'k'; most + over];
+        let excess = usize::from(!self.rng.chance_ppm(250_000));
+        let long = |most: usize| vec![b'k'; most + excess];
         let cursor =
             |key: Vec<u8>, token| Op::Checkpoint { lease: lease.clone(), cursor: Cursor { key: key.into(), token } };
         match self.rng.below(12) {
             0 => Op::Acquire { shard, worker, lease_ms: MIN_LEASE_MS - 1 },
             1 => Op::FailRun { reason: "x".repeat(MAX_REASON + 1) },
             2 => Op::Claim { worker, lease_ms: u64::MAX },
-            3 => Op::Renew { lease, lease_ms: MAX_LEASE_MS + over as u64 },
+            3 => Op::Renew { lease, lease_ms: MAX_LEASE_MS + excess as u64 },
             4 => cursor(long(MAX_KEY), Vec::new()),
             5 => cursor(vec![1], long(MAX_CURSOR_TOKEN)),
             6 => cursor(Vec::new(), Vec::new()),
-            7 => Op::Park { lease, reason: "x".repeat(MAX_REASON + over) },
-            8 => Op::SplitResidual { lease, at: if over == 0 { Box::default() } else { long(MAX_KEY).into() } },
+            7 => Op::Park { lease, reason: "x".repeat(MAX_REASON + excess) },
+            8 => Op::SplitResidual { lease, at: if excess == 0 { Box::default() } else { long(MAX_KEY).into() } },
             9 => {
-                let keys = (0..MAX_CHILDREN - 1 + over).map(|n| key(n as u32 + 1));
+                let keys = (0..MAX_CHILDREN - 1 + excess).map(|n| key(n as u32 + 1));
                 Op::SplitReplace { lease, cuts: if self.rng.chance_ppm(300_000) { Vec::new() } else { keys.collect() } }
             }
             10 => Op::CreateRun { metadata: long(MAX_METADATA) },

@@ -47,7 +47,7 @@ impl Eviction {
     }
 
     /// Records a response.
-    pub(super) fn heard(&mut self, command: &Command, answer: &Answer, first: Time) {
+    pub(super) fn record_response(&mut self, command: &Command, answer: &Answer, first: Time) {
         let shard = match answer {
             Answer::Granted(grant) => Some(&grant.shard),
             _ => command.op.shard(),

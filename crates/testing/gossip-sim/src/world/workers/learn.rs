@@ -67,17 +67,18 @@ pub(super) fn span(range: &Range) -> (u32, u32) {
 }
 
 /// How long a holder relies on a lease: its length minus the drift margin.
-fn believed(lease_ms: u64) -> Duration {
+fn reliable_length(lease_ms: u64) -> Duration {
     Duration::from_nanos(lease_ms * (1_000_000 - gossip_check::DRIFT_MARGIN_PPM))
 }
 
 impl Worker {
     /// Handles a rejected or unanswered write under a lease.
-    pub(super) fn lost(&mut self, command: &Command, failure: Failure, definite: bool) {
+    pub(super) fn handle_failed_write(&mut self, command: &Command, failure: Failure, definite: bool) {
         let Some(token) = command.op.lease() else { return };
-        let over = ["FENCE_MISMATCH", "LEASE_EXPIRED", "NOT_OWNER", "SHARD_TERMINAL", "SHARD_PARKED", "RUN_ENDED"];
+        let lease_lost_reasons =
+            ["FENCE_MISMATCH", "LEASE_EXPIRED", "NOT_OWNER", "SHARD_TERMINAL", "SHARD_PARKED", "RUN_ENDED"];
         let ends = ends_lease(&command.op) && !definite;
-        if ends || over.contains(&failure.reason) {
+        if ends || lease_lost_reasons.contains(&failure.reason) {
             self.drop_lease(token);
         }
     }
@@ -145,7 +146,7 @@ impl World {
         }
         match &mut worker.eviction {
             // An evicting worker tracks its own commands, so they are not replayed early.
-            Some(eviction) => eviction.heard(command, answer, first),
+            Some(eviction) => eviction.record_response(command, answer, first),
             None => worker.remember(command, first, operations, true),
         }
 
@@ -153,7 +154,7 @@ impl World {
             Answer::Granted(grant) => return self.granted(place, command, grant, first),
             Answer::Renewed { .. } => {
                 let Op::Renew { lease, lease_ms } = &command.op else { return 0 };
-                let until = first + believed(*lease_ms);
+                let until = first + reliable_length(*lease_ms);
                 if let Some(held) = worker.held.iter_mut().find(|held| held.token == *lease) {
                     held.believed_until = held.believed_until.max(until);
                 }
@@ -222,7 +223,7 @@ impl World {
             self.directory.add(&command.run, &grant.shard);
         }
         let worker = &mut self.workers[place];
-        let believed_until = first + believed(*lease_ms);
+        let believed_until = first + reliable_length(*lease_ms);
         let (run, token) = lease_of(&command.run, &grant.shard, &grant.worker, grant.fence);
         let known = worker.held.iter().chain(&worker.past).any(|lease| lease.token == token);
         worker.finish_shard(&run, &token);

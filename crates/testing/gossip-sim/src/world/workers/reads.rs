@@ -14,7 +14,7 @@ use crate::world::request::Request;
 
 impl World {
     /// Handles the result of a read.
-    pub(super) fn seen(&mut self, place: usize, call: Call, applied: u64, view: &View) {
+    pub(super) fn handle_read(&mut self, place: usize, call: Call, applied: u64, view: &View) {
         let Request::Query { query, stale } = &call.ask else { return };
         let stale = *stale;
         if stale {

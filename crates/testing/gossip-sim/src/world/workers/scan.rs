@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Handles the outcome of a worker's call, if it was a scanner's.
-    pub(in crate::world) fn scanner_heard(&mut self, place: usize, reply: Result<&Reply, Failure>) {
+    pub(in crate::world) fn handle_scanner_result(&mut self, place: usize, reply: Result<&Reply, Failure>) {
         let Some(mut scanner) = self.workers[place].scanner.take() else { return };
         if std::mem::take(&mut scanner.is_calling) {
             match reply {

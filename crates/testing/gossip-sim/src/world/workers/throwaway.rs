@@ -27,7 +27,7 @@ pub(super) fn run_name(worker: &WorkerId, step: u32) -> RunId {
 }
 
 /// The commands of a throwaway run, from creation to deletion.
-pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Command> {
+pub(super) fn commands(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Command> {
     let shards = roots(rng, run, 2);
     let acquire =
         |at: usize| Op::Acquire { shard: shards[at].shard.clone(), worker: worker.clone(), lease_ms: LEASE_MS };
@@ -55,13 +55,13 @@ pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Co
         ops.extend([acquire(0), Op::DeleteRun]);
     }
 
-    let mut life: VecDeque<Command> = ops.into_iter().map(|op| command(rng, run, op)).collect();
+    let mut commands: VecDeque<Command> = ops.into_iter().map(|op| command(rng, run, op)).collect();
     if rng.chance_ppm(300_000) {
         // Repeat one command after its response.
         let at = rng.index(creation);
-        life.insert(at + 1, life[at].clone());
+        commands.insert(at + 1, commands[at].clone());
     }
-    life
+    commands
 }
 
 fn is_creation(command: &Command) -> bool {
