@@ -44,6 +44,7 @@ mod set_back;
 mod start_up;
 mod status;
 mod stock_stubs;
+mod systemd;
 mod tls;
 mod tokens;
 mod version;
