@@ -6,8 +6,9 @@ pub mod version;
 
 use std::ffi::OsString;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, Command, Parser};
+use clap::{Arg, ArgAction, Command, Parser};
 
 /// Parses a command line that starts with the program name. An empty variable counts as unset, because Compose files often
 /// contain `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. If a variable has an invalid value, the error includes the variable's name.
@@ -19,7 +20,7 @@ pub fn parse<P: Parser>(line: impl IntoIterator<Item = OsString>) -> Result<P, c
     let command = forget_empty(P::command()).version(version::text());
     #[cfg(feature = "manual")]
     manual::write_if_requested(&command);
-    let parsed = command
+    let parsed = accept_numeric_booleans(command)
         .try_get_matches_from(&line)
         .and_then(|mut matches| P::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut P::command())));
     parsed.map_err(|error| with_variables(error, &P::command(), &line))
@@ -47,6 +48,15 @@ pub fn forget_empty(command: Command) -> Command {
     command
         .mut_args(|arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg })
         .mut_subcommands(forget_empty)
+}
+
+/// Lets the variable of each switch be `1` or `0`, besides `true` or `false`.
+fn accept_numeric_booleans(command: Command) -> Command {
+    let parser = PossibleValuesParser::new(["true", "false", "1", "0"]).map(|value| value == "true" || value == "1");
+    let is_switch = |arg: &Arg| matches!(arg.get_action(), ArgAction::SetTrue) && arg.get_env().is_some();
+    command
+        .mut_args(|arg| if is_switch(&arg) { arg.value_parser(parser.clone()) } else { arg })
+        .mut_subcommands(accept_numeric_booleans)
 }
 
 fn is_empty(arg: &Arg) -> bool {

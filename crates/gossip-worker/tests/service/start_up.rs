@@ -269,6 +269,27 @@ async fn empty_variables_count_as_unset() {
 }
 
 #[test]
+fn boolean_variables_accept_words_and_digits() {
+    // These flags lack --peers. That error comes after the check of --clock-control, which needs the switch.
+    let error_with = |variable: &str, value: &str| {
+        let flags = ["--id", "n1", "--listen", "127.0.0.1:0", "--data", "unused", "--clock-control", "unused"];
+        String::from_utf8(program().args(flags).env(variable, value).output().unwrap().stderr).unwrap()
+    };
+    let enabled = "give --peers";
+    let disabled = "needs --unsafe-testing";
+
+    for (value, expected) in [("true", enabled), ("1", enabled), ("false", disabled), ("0", disabled), ("", disabled)] {
+        let error = error_with("GOSSIP_UNSAFE_TESTING", value);
+        assert!(error.contains(expected), "{value}: {error}");
+    }
+    for variable in ["GOSSIP_FORWARD_WRITES", "GOSSIP_INSECURE"] {
+        assert!(error_with(variable, "1").contains(disabled), "{variable}");
+        let error = error_with(variable, "2");
+        assert!(error.contains("true, false, 1, 0") && error.contains(variable), "{error}");
+    }
+}
+
+#[test]
 fn help_succeeds_with_a_closed_stdout() {
     let mut child = program().arg("--help").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
