@@ -1,16 +1,19 @@
-//! Says whether the cluster keeps its majority if one more node stops.
+//! Says whether the cluster still accepts new work if one more node stops.
 
 use gossip_client::{ClusterView, Error, Health, Member, NodeStatus};
+use gossip_common::condition::DISK_LOW;
 use serde_json::{Value, json};
 
 use super::Report;
 
-/// `view` is the leader's. A voter counts only if it reports that it is ready, so missing information never gives a "yes".
+/// `view` is the leader's. A voter counts only if it reports that it is ready, so missing information never gives a
+/// "yes". It also needs disk space, because the leader refuses new data unless a majority has enough.
 pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Option<&ClusterView>) -> Report {
     let Some(view) = view else {
         let json = json!({ "voters": Value::Null, "healthy_voters": Value::Null, "may_stop_one": Value::Null });
         return Report { json, text: "one more node may stop: unknown (no leader responded)".into() };
     };
+
     let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|(_, status)| status.as_ref().ok()).collect();
     let cluster = leader(nodes).map(|(_, leader)| &leader.cluster_id);
     let status_of = |voter: &Member| {
@@ -18,22 +21,37 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     };
     // An older node is ready even if the leader cannot hear it. The leader's gossip notices that.
     let is_alive = |voter: &Member| !matches!(voter.health(), Health::Dead | Health::Left);
+    let has_space = |voter: &Member| voter.facts.get(DISK_LOW).is_none_or(|is_low| is_low != "true");
+
     let voters: Vec<&Member> = view.members.iter().filter(|member| member.voter).collect();
-    let healthy = voters.iter().filter(|voter| is_alive(voter) && status_of(voter).is_some_and(|s| s.ready)).count();
-    let unheard = voters.iter().filter(|voter| status_of(voter).is_none()).count();
-    let unasked = unheard.saturating_sub(nodes.len() - statuses.len());
+    let healthy: Vec<_> =
+        voters.iter().filter(|voter| is_alive(voter) && status_of(voter).is_some_and(|status| status.ready)).collect();
+    let without_status: Vec<_> = voters.iter().filter(|voter| status_of(voter).is_none()).collect();
+    let failed_endpoints = nodes.len() - statuses.len();
+    let not_asked = without_status.len().saturating_sub(failed_endpoints);
+
+    let confirmed = healthy.iter().filter(|voter| has_space(voter)).count();
+    let possible = without_status.iter().filter(|voter| has_space(voter)).count().min(not_asked);
     let needed = voters.len() / 2 + 1;
-    let (may_stop, word) = if healthy > needed {
+    let (may_stop, word) = if confirmed > needed {
         (Some(true), "yes")
-    } else if healthy + unasked > needed {
+    } else if confirmed + possible > needed {
         (None, "unknown")
     } else {
         (Some(false), "no")
     };
-    let rest = if unasked > 0 { format!(", {unasked} not among the endpoints") } else { String::new() };
+
+    let mut counts = vec![format!("{} of {} voters healthy", healthy.len(), voters.len())];
+    let low_on_space = voters.iter().filter(|voter| !has_space(voter)).count();
+    if low_on_space > 0 {
+        counts.push(format!("{low_on_space} low on disk space"));
+    }
+    if not_asked > 0 {
+        counts.push(format!("{not_asked} not among the endpoints"));
+    }
     Report {
-        json: json!({ "voters": voters.len(), "healthy_voters": healthy, "may_stop_one": may_stop }),
-        text: format!("one more node may stop: {word} ({healthy} of {} voters healthy{rest})", voters.len()),
+        json: json!({ "voters": voters.len(), "healthy_voters": healthy.len(), "may_stop_one": may_stop }),
+        text: format!("one more node may stop: {word} ({})", counts.join(", ")),
     }
 }
 
@@ -50,13 +68,22 @@ mod tests {
     use super::*;
 
     /// One letter for each node, of which the first leads: ready, not ready, down, absent from the endpoints, a learner, dead
-    /// according to gossip, a second endpoint of the leader, or foreign (of another cluster).
+    /// according to gossip, a second endpoint of the leader, or foreign (of another cluster). A capital letter means
+    /// that the node is also low on disk space.
     fn verdict(letters: &str) -> Value {
         let mut view = ClusterView::default();
         let mut nodes = Vec::new();
         for (node_id, letter) in (1..).zip(letters.chars()) {
+            let facts = [(DISK_LOW.into(), letter.is_uppercase().to_string())].into();
+            let letter = letter.to_ascii_lowercase();
             let health = if letter == 'g' { Health::Dead } else { Health::Alive };
-            view.members.push(Member { node_id, voter: letter != 'l', health: health.into(), ..Member::default() });
+            view.members.push(Member {
+                node_id,
+                voter: letter != 'l',
+                health: health.into(),
+                facts,
+                ..Member::default()
+            });
             let status = NodeStatus {
                 node_id: if letter == 's' { 1 } else { node_id },
                 cluster_id: if letter == 'f' { "other" } else { "own" }.into(),
@@ -83,5 +110,16 @@ mod tests {
             assert_eq!(verdict(letters), Value::Null, "{letters}");
         }
         assert_eq!(majority(&[], None).json["may_stop_one"], Value::Null);
+    }
+
+    #[test]
+    fn a_voter_that_is_low_on_space_does_not_count() {
+        for letters in ["rrrrR", "rrrrD", "rrrL"] {
+            assert_eq!(verdict(letters), json!(true), "{letters}");
+        }
+        for letters in ["rrR", "Rrr", "rrA", "rRa", "rrrRR", "rrrRd"] {
+            assert_eq!(verdict(letters), json!(false), "{letters}");
+        }
+        assert_eq!(verdict("rrrRa"), Value::Null);
     }
 }
