@@ -12,6 +12,10 @@ pub enum CertsCommand {
         directory: CertsDir,
     },
     /// Create or renew the certificates of nodes: NAME.crt and NAME.key
+    #[command(
+        after_help = "Give these files only to nodes. A proxy that presents a node's certificate to the cluster \
+        lets anonymous callers act as operators."
+    )]
     Node {
         /// Each node's --id; `*` matches any node
         #[arg(required = true, value_name = "NAME")]
