@@ -27,24 +27,24 @@ use super::{Failure, print};
 
 const DAY: i64 = 24 * 60 * 60;
 /// Certificates are backdated by this many seconds, because clocks differ.
-const BEFORE: i64 = 60 * 60;
+const BACKDATE_SECONDS: i64 = 60 * 60;
 const CA_DAYS: u32 = 3_650;
 
 pub(super) fn certs(global: &Global, command: &CertsCommand, out: &mut dyn Write) -> Result<(), Failure> {
     let report = match command {
         CertsCommand::Init { directory } => init(&directory.dir)?,
-        CertsCommand::Node { names, issue: life } => {
+        CertsCommand::Node { names, issue: args } => {
             for name in names.iter().filter(|name| *name != "*") {
                 names::check_node(name).map_err(|e| Failure::Usage(format!("NAME: {e}")))?;
             }
-            let each = names.iter().map(|name| vec![format!("node/{name}")]);
-            issue(life, each)?
+            let role_lists = names.iter().map(|name| vec![format!("node/{name}")]);
+            issue(args, role_lists)?
         }
-        CertsCommand::Client { roles, issue: life } => {
+        CertsCommand::Client { roles, issue: args } => {
             roles.iter().try_for_each(|role| check_role(role))?;
-            issue(life, [roles.clone()].into_iter())?
+            issue(args, [roles.clone()].into_iter())?
         }
-        CertsCommand::Show { files } => explained(files)?,
+        CertsCommand::Show { files } => describe(files)?,
     };
     Ok(print(out, global, &report)?)
 }
@@ -66,10 +66,11 @@ fn params(name: &str, days: u32) -> Result<CertificateParams, Failure> {
             ASN1Time::from_timestamp(seconds).map_err(|e| Failure::Internal(format!("the clock is wrong: {e}")))?;
         Ok::<_, Failure>(time.to_datetime())
     };
+
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (at(now - BEFORE)?, at(now + i64::from(days) * DAY)?);
+    (params.not_before, params.not_after) = (at(now - BACKDATE_SECONDS)?, at(now + i64::from(days) * DAY)?);
     params.use_authority_key_identifier_extension = true;
     Ok(params)
 }
@@ -78,11 +79,12 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     let cert_file = dir.join("ca.crt");
     let key_file = dir.join("ca.key");
     check_not_node_file(&key_file).map_err(Failure::Usage)?;
-    if let Some(there) = [&key_file, &cert_file].into_iter().find(|file| file.exists()) {
+    if let Some(existing) = [&key_file, &cert_file].into_iter().find(|file| file.exists()) {
         let problem =
             "already exists. A new CA would invalidate every certificate of the old one: choose another --dir";
-        return Err(Failure::Internal(format!("{} {problem}", there.display())));
+        return Err(Failure::Internal(format!("{} {problem}", existing.display())));
     }
+
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_failed)?;
     let mut params = params("", CA_DAYS)?;
     // Each CA gets its own name, so that the old and new ones stay distinct during a rotation.
@@ -91,8 +93,10 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let cert = params.self_signed(&key).map_err(generation_failed)?;
+
     fs::create_dir_all(dir).map_err(|e| Failure::Internal(format!("--dir: cannot create {}: {e}", dir.display())))?;
     write_pair((&cert_file, &cert.pem()), (&key_file, &key.serialize_pem()))?;
+
     let files = vec![cert_file.display().to_string(), key_file.display().to_string()];
     let text = format!("{}: distribute it to every node and client\n{}: keep it private", files[0], files[1]);
     Ok(show::done(text, json!({ "files": files })))
@@ -130,6 +134,7 @@ impl Request {
             let problem = format!("{} would overwrite {}", self.key_file.display(), other.display());
             return Err(Failure::Usage(format!("{problem}: choose another --name")));
         }
+
         let Some(existing) = [&self.key_file, &self.cert_file].into_iter().find(|file| file.exists()) else {
             return Ok(());
         };
@@ -174,6 +179,7 @@ fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let key = pem::private_key(&key).map_err(|e| file_error(&key_file, e))?;
     let key = KeyPair::try_from(&key)
         .map_err(|e| file_error(&key_file, format!("{e}; `openssl pkey` converts a key to PKCS #8")))?;
+
     let certificates = read_certificates(&cert_file)?;
     let is_usable = |der: &&CertificateDer<'_>| {
         X509Certificate::from_der(der).is_ok_and(|(_, ca)| {
@@ -188,9 +194,9 @@ fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
 }
 
 /// Issues one certificate for each list of roles. Writes nothing if any file name conflicts.
-fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
+fn issue(args: &IssueArgs, role_lists: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
     let ca = load_ca(&args.directory.dir)?;
-    let requests: Vec<_> = each.map(|roles| Request::new(roles, args)).collect();
+    let requests: Vec<_> = role_lists.map(|roles| Request::new(roles, args)).collect();
     for request in &requests {
         request.check_overwrite(&args.directory.dir)?;
         if requests.iter().any(|other| other.key_file == request.key_file && other.roles != request.roles) {
@@ -198,6 +204,7 @@ fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Re
             return Err(Failure::Usage(format!("{}: {problem}", request.key_file.display())));
         }
     }
+
     let mut files = Vec::new();
     for request in &requests {
         let mut params = params(&request.roles[0], args.days)?;
@@ -210,6 +217,7 @@ fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Re
             params.subject_alt_names.push(SanType::DnsName(NODE.try_into().map_err(generation_failed)?));
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
+
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_failed)?;
         let cert = params.signed_by(&key, &ca).map_err(generation_failed)?;
         write_pair((&request.cert_file, &cert.pem()), (&request.key_file, &key.serialize_pem()))?;
@@ -232,7 +240,7 @@ fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) 
     Ok(())
 }
 
-fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
+fn describe(files: &[PathBuf]) -> Result<Report, Failure> {
     let mut rows = Vec::new();
     let mut all = Vec::new();
     let mut warnings = String::new();
@@ -247,11 +255,13 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
                 none if none.is_empty() => "nothing: it has no role".into(),
                 allows => allows,
             };
+
             let until = cert.validity().not_after.timestamp();
             let until = UNIX_EPOCH + Duration::from_secs(u64::try_from(until).unwrap_or_default());
             let day = humantime::format_rfc3339_seconds(until).to_string();
             let left = until.duration_since(SystemTime::now()).map(|left| left.as_secs() / DAY as u64);
             let when = left.as_ref().map_or_else(|_| "expired".into(), |days| format!("{days} days"));
+
             let file = file.display().to_string();
             let issuer = cert.issuer().to_string();
             rows.push(vec![file.clone(), allows.clone(), day[..10].to_owned(), when, issuer.clone()]);
@@ -263,6 +273,7 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
             }));
         }
     }
+
     let text = show::table(&["FILE", "ALLOWS", "UNTIL", "LEFT", "ISSUER"], &rows) + &warnings;
     Ok(Report { json: json!({ "certificates": all }), text })
 }
@@ -274,8 +285,10 @@ fn problems(cert: &X509Certificate<'_>) -> Vec<String> {
         let has_role = uris.iter().any(|uri| uri.starts_with(SCHEME));
         return has_role.then(|| "it is a CA, so it cannot be used for its roles".into()).into_iter().collect();
     }
+
     let mut problems: Vec<_> =
         uris.iter().filter_map(|uri| Role::from_uri(uri).is_none().then(|| malformed(uri))?).collect();
+
     let is_node = uris.iter().filter_map(|uri| Role::from_uri(uri)).any(|role| role.kind == RoleKind::Node);
     // Without the extension, every usage is allowed.
     let usages = cert.extended_key_usage().ok().flatten().map(|extension| extension.value);
@@ -283,6 +296,7 @@ fn problems(cert: &X509Certificate<'_>) -> Vec<String> {
     let is_node_name =
         |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(name) if name.eq_ignore_ascii_case(NODE));
     let has_node_name = names.is_some_and(|names| names.value.general_names.iter().any(is_node_name));
+
     let checks = [
         (usages.is_some_and(|usages| !usages.client_auth), "it lacks the extended key usage clientAuth".to_owned()),
         (

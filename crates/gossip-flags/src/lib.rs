@@ -10,8 +10,9 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, Command, Parser};
 
-/// Parses a command line that starts with the program name. An empty variable counts as unset, because Compose files often
-/// contain `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. If a variable has an invalid value, the error includes the variable's name.
+/// Parses a command line that starts with the program name. An empty variable counts as unset, because Compose files
+/// often contain `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. If a variable has an invalid value, the error includes the variable's
+/// name.
 ///
 /// # Errors
 /// As [`Parser::try_parse_from`].

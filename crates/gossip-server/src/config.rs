@@ -101,7 +101,8 @@ pub struct NodeArgs {
     /// A tracing filter, for example info,gossip_worker=debug
     #[arg(long, env = "GOSSIP_LOG", value_name = "FILTER", default_value = "info")]
     pub log: String,
-    /// A follower starts an election after one to two times this long without a message from the leader. It grows by itself on a slow network
+    /// A follower starts an election after one to two times this long without a message from the leader. It grows by
+    /// itself on a slow network
     #[arg(long, env = "GOSSIP_ELECTION_TIMEOUT_MS", default_value_t = ELECTION_TIMEOUT_MS, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     pub election_timeout_ms: u64,
     /// Take a snapshot after this many log entries
@@ -265,6 +266,7 @@ pub fn founders(id: &str, peers: &str) -> Result<(Members, Member), Invalid> {
     if !matches!(peers.len(), 1 | 3 | 5) {
         return Err(Invalid::new("--peers", format!("a cluster has 1, 3 or 5 founders, not {}", peers.len())));
     }
+
     let member = |(id, (name, address))| Member { id, name, address, voter: true };
     let nodes: Vec<Member> = (1..).zip(peers).map(member).collect();
     let own = nodes.iter().find(|member| member.name == id).cloned();
@@ -287,6 +289,7 @@ impl NodeArgs {
     pub fn alone(name: &str, listen: SocketAddr, data: &Path) -> Self {
         let Quotas { shards_per_tenant, runs_per_tenant } = Quotas::default();
         let defaults = Config::default();
+
         NodeArgs {
             id: Some(name.into()),
             listen: Some(listen),
@@ -339,11 +342,56 @@ impl NodeArgs {
         };
         let id = id.clone();
         let data = data.clone();
+
         check_node_name("--id", &id)?;
         check_folder(&data)?;
         if let Some(address) = &self.advertise {
             check_address("--advertise", address.trim())?;
         }
+        self.check_testing_flags()?;
+        let (cluster, address) = self.cluster_and_address(&id, listen)?;
+
+        #[cfg(feature = "mutants")]
+        let planted = planted(self.mutant.as_deref(), self.unsafe_testing)?;
+        #[cfg(not(feature = "mutants"))]
+        let planted = Planted::NONE;
+        let auth = self.auth.clone().build(&id, planted)?;
+
+        let tuning = self.tuning.unwrap_or_default();
+        let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::system::memory_limit::detect);
+        // On a small node, the log and the requests must leave most of the memory to the state.
+        let largest_mib = memory_bytes.map_or(u64::MAX, |bytes| (bytes >> 24).max(16));
+        let snapshot_bytes = self.snapshot_mib.min(largest_mib) << 20;
+        let in_flight_bytes = self.in_flight_mib.min(u32::try_from(largest_mib).unwrap_or(u32::MAX)) << 20;
+        let group = self.consensus_config(snapshot_bytes, in_flight_bytes, &tuning);
+
+        Ok(Settings {
+            id,
+            listen,
+            address,
+            advertised: self.advertise.is_some(),
+            cluster,
+            data,
+            compare_interval: Duration::from_secs(self.compare_interval_s),
+            hold_level: self.hold_level.map(Level),
+            auth,
+            forward_writes: self.forward_writes,
+            metrics_listen: self.metrics_listen,
+            http: self.http_listen.map(HttpListen::Address),
+            group,
+            quotas: Quotas { shards_per_tenant: self.shards_per_tenant, runs_per_tenant: self.runs_per_tenant },
+            memory_bytes,
+            in_flight_bytes,
+            clock_control: self.clock_control,
+            fault_points: self.fault_points,
+            threads: self.threads.map_or_else(crate::system::runtime::default_threads, usize::from),
+            tuning,
+            detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),
+            planted,
+        })
+    }
+
+    fn check_testing_flags(&self) -> Result<(), Invalid> {
         let testing = [
             ("--clock-control", self.clock_control.is_some()),
             ("--fault-points", self.fault_points.is_some()),
@@ -353,16 +401,22 @@ impl NodeArgs {
         if let Some((flag, _)) = testing.iter().find(|(_, given)| *given && !self.unsafe_testing) {
             return Err(Invalid::new(*flag, "is for tests only: it needs --unsafe-testing"));
         }
-        let advertised = self.advertise.is_some();
-        let mut address = self.advertise.map_or_else(|| listen.to_string(), |address| address.trim().to_owned());
+        Ok(())
+    }
+
+    /// How the node finds its cluster, and the address at which others reach the node.
+    fn cluster_and_address(&self, id: &str, listen: SocketAddr) -> Result<(Cluster, String), Invalid> {
+        let mut address =
+            self.advertise.as_ref().map_or_else(|| listen.to_string(), |address| address.trim().to_owned());
         let mut cluster = Cluster::default();
         if let Some(peers) = &self.peers {
-            let (members, own) = founders(&id, peers)?;
-            if !advertised {
+            let (members, own) = founders(id, peers)?;
+            if self.advertise.is_none() {
                 address = own.address;
             }
             cluster.founders = Some(members);
         }
+
         if let Some(join) = &self.join {
             cluster.seeds = items(join).map(str::to_owned).collect();
             if cluster.seeds.is_empty() {
@@ -374,68 +428,40 @@ impl NodeArgs {
                 return Err(Invalid::new("--advertise", format!("is missing: other nodes cannot connect to {listen}")));
             }
         }
+
         if cluster == Cluster::default() {
             return Err(Invalid::new("--peers", "give --peers to create a cluster, or --join to join one"));
         }
-        #[cfg(feature = "mutants")]
-        let planted = planted(self.mutant.as_deref(), self.unsafe_testing)?;
-        #[cfg(not(feature = "mutants"))]
-        let planted = Planted::NONE;
-        let auth = self.auth.build(&id, planted)?;
+        Ok((cluster, address))
+    }
+
+    fn consensus_config(&self, snapshot_bytes: u64, in_flight_bytes: u32, tuning: &Tuning) -> Config {
         let defaults = Config::default();
-        let tuning = self.tuning.unwrap_or_default();
-        let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::system::memory_limit::detect);
-        // On a small node, the log and the requests must leave most of the memory to the state.
-        let largest_mib = memory_bytes.map_or(u64::MAX, |bytes| (bytes >> 24).max(16));
-        let snapshot_bytes = self.snapshot_mib.min(largest_mib) << 20;
-        let in_flight_bytes = self.in_flight_mib.min(u32::try_from(largest_mib).unwrap_or(u32::MAX)) << 20;
         let election_timeout = Duration::from_millis(self.election_timeout_ms);
         // A longer timeout does not make heartbeats rarer, because other nodes may have a shorter one.
         let tick = defaults.tick.min(election_timeout / defaults.election_ticks as u32);
-        Ok(Settings {
-            id,
-            listen,
-            address,
-            advertised,
-            cluster,
-            data,
-            compare_interval: Duration::from_secs(self.compare_interval_s),
-            hold_level: self.hold_level.map(Level),
-            auth,
-            forward_writes: self.forward_writes,
-            metrics_listen: self.metrics_listen,
-            http: self.http_listen.map(HttpListen::Address),
-            group: Config {
-                tick,
-                election_ticks: election_timeout.as_micros().div_ceil(tick.as_micros()) as usize,
-                snapshot_entries: self.snapshot_entries,
-                driver_encodes: true,
-                snapshot_bytes,
-                keep_entries: defaults.keep_entries.min(self.snapshot_entries / 2),
-                keep_bytes: snapshot_bytes / 4,
-                catch_up_bytes: 4 * snapshot_bytes,
-                // The driver enforces these limits for each tenant. The core's would reject every tenant's requests.
-                max_in_flight: usize::MAX,
-                max_waiters: usize::MAX,
-                max_uncommitted_bytes: 2 * u64::from(in_flight_bytes),
-                // The read timeout is long enough for an election, and short enough that a client with a one-second
-                // timeout receives the error reason.
-                read_timeout: 4 * election_timeout,
-                raise_to: self.hold_level.map_or(Level::NEWEST, |level| Level(level).min(Level::NEWEST)),
-                max_message_bytes: tuning.message_bytes,
-                max_inflight_messages: tuning.inflight_messages,
-                ..defaults
-            },
-            quotas: Quotas { shards_per_tenant: self.shards_per_tenant, runs_per_tenant: self.runs_per_tenant },
-            memory_bytes,
-            in_flight_bytes,
-            clock_control: self.clock_control,
-            fault_points: self.fault_points,
-            threads: self.threads.map_or_else(crate::system::runtime::default_threads, usize::from),
-            tuning,
-            detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),
-            planted,
-        })
+
+        Config {
+            tick,
+            election_ticks: election_timeout.as_micros().div_ceil(tick.as_micros()) as usize,
+            snapshot_entries: self.snapshot_entries,
+            driver_encodes: true,
+            snapshot_bytes,
+            keep_entries: defaults.keep_entries.min(self.snapshot_entries / 2),
+            keep_bytes: snapshot_bytes / 4,
+            catch_up_bytes: 4 * snapshot_bytes,
+            // The driver enforces these limits for each tenant. The core's would reject every tenant's requests.
+            max_in_flight: usize::MAX,
+            max_waiters: usize::MAX,
+            max_uncommitted_bytes: 2 * u64::from(in_flight_bytes),
+            // The read timeout is long enough for an election, and short enough that a client with a one-second
+            // timeout receives the error reason.
+            read_timeout: 4 * election_timeout,
+            raise_to: self.hold_level.map_or(Level::NEWEST, |level| Level(level).min(Level::NEWEST)),
+            max_message_bytes: tuning.message_bytes,
+            max_inflight_messages: tuning.inflight_messages,
+            ..defaults
+        }
     }
 }
 

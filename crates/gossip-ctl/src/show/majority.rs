@@ -67,9 +67,9 @@ mod tests {
 
     use super::*;
 
-    /// One letter for each node, of which the first leads: ready, not ready, down, absent from the endpoints, a learner, dead
-    /// according to gossip, a second endpoint of the leader, or foreign (of another cluster). A capital letter means
-    /// that the node is also low on disk space.
+    /// One letter for each node, of which the first leads: ready, not ready, down, absent from the endpoints, a
+    /// learner, dead according to gossip, a second endpoint of the leader, or foreign (of another cluster). A capital
+    /// letter means that the node is also low on disk space.
     fn verdict(letters: &str) -> Value {
         let mut view = ClusterView::default();
         let mut nodes = Vec::new();

@@ -103,6 +103,7 @@ pub(crate) fn runs(read: &Read<Vec<RunInfo>>, items: &[Option<ItemCounts>]) -> R
         let names = [run.run.clone(), run.status.to_string()];
         names.into_iter().chain(numbers.map(|n| n.to_string())).chain([total, printable(&run.reason)]).collect()
     };
+
     let rows: Vec<Vec<String>> = read.value.iter().zip(items).map(row).collect();
     let head = ["RUN", "STATUS", "ACTIVE", "PARKED", "DONE", "SPLIT", "CANCELLED", "ITEMS", "REASON"];
     let runs: Vec<_> = read.value.iter().zip(items).map(|(run, items)| with_items(run_json(run), *items)).collect();
@@ -125,6 +126,7 @@ pub(crate) fn progress(run: &RunInfo) -> Report {
         "run": run.run, "status": run.status.name(), "done": counts.done, "active": counts.active,
         "parked": counts.parked, "cancelled": counts.cancelled, "shards": all, "percent": percent,
     });
+
     let rest = [(counts.active, "active"), (counts.parked, "parked"), (counts.cancelled, "cancelled")];
     let rest = rest.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}"));
     let done = format!("{} of {all} shards done ({percent} %)", counts.done);

@@ -26,6 +26,7 @@ fn main() -> ExitCode {
         }
         Err(error) => return fail(&Exit::Config(in_one_line(&error.to_string()))),
     };
+
     std::panic::set_hook(Box::new(|panic| exit_on_panic(panic)));
     let outcome = match cli.command {
         Some(Command::Dev { listen, http_listen, data }) => dev::run(listen, http_listen, data.as_deref()),
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
         Some(Command::Restore(args)) => restore::restore(args),
         None => start(cli.node),
     };
+
     match outcome {
         Ok(()) => {
             logs::finish();
@@ -54,6 +56,7 @@ fn exit_on_panic(panic: &PanicHookInfo<'_>) -> ! {
         report(&exit);
         std::process::exit(exit.code().into());
     }
+
     let thread = std::thread::current();
     // Empty unless RUST_BACKTRACE is set.
     let trace = match Backtrace::capture() {
@@ -74,6 +77,7 @@ fn start(args: NodeArgs) -> Result<(), Exit> {
         let source = variable.map(|name| format!(" ({} was set by {name})", problem.field));
         Exit::Config(format!("{problem}{}", source.unwrap_or_default()))
     })?;
+
     telemetry::start_logs(&log, format).map_err(|e| Exit::Config(e.to_string()))?;
     if let Some(folder) = &settings.fault_points {
         gossip_worker::fault_points::enable(folder);
