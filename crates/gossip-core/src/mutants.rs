@@ -107,7 +107,8 @@ mutants! {
     ReadContextReused = "read-context-reused",
     /// The leader timestamps proposals with its wall clock (violates invariant S1).
     WallClockLease = "wall-clock-lease",
-    /// A new leader's lease clock starts at its own uptime instead of the last applied timestamp (violates invariant S1).
+    /// A new leader's lease clock starts at its own uptime instead of the last applied timestamp
+    /// (violates invariant S1).
     LeaseClockRestarts = "lease-clock-restarts",
     /// Messages and responses are sent before the write is durable (violates invariant S8).
     AckBeforeSync = "ack-before-sync",

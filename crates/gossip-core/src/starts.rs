@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutants::{Mutant, Planted};
 
-/// The number of startup nonces kept. A peer that has missed this many restarts cannot verify them, and accepts the node.
+/// The number of startup nonces kept.
+/// A peer that has missed this many restarts cannot verify them, and accepts the node.
 pub const MARKS: usize = 64;
 
 /// A process start, as announced to peers.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// A point on one node's monotonic clock, in nanoseconds since an origin that only the driver knows.
 ///
-/// In production the driver reads `CLOCK_BOOTTIME`, which keeps counting while the machine is suspended. Times from different
-/// nodes cannot be compared.
+/// In production the driver reads `CLOCK_BOOTTIME`, which keeps counting while the machine is suspended.
+/// Times from different nodes cannot be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Time(u64);
 

@@ -220,9 +220,11 @@ pub struct SnapshotRecord {
     pub term: u64,
     /// Raft's configuration at that index.
     pub conf_state: eraftpb::ConfState,
-    /// [`SnapshotData`], encoded with `postcard`. The log, the disk and messages share the buffer. Empty if `stored` is set.
+    /// [`SnapshotData`], encoded with `postcard`. The log, the disk and messages share the buffer.
+    /// Empty if `stored` is set.
     pub data: Bytes,
-    /// Set if only the driver's store has the data. The driver adds the data to each message that carries this snapshot.
+    /// Set if only the driver's store has the data.
+    /// The driver adds the data to each message that carries this snapshot.
     pub stored: Option<Stored>,
 }
 
@@ -396,8 +398,8 @@ pub struct Status {
     pub stamp: u64,
     /// The current lease clock, if this node is the leader.
     pub clock: Option<u64>,
-    /// Whether this node can serve requests. A leader must have applied the first entry of its term. A follower must be in
-    /// contact with a leader in both directions, and keep up with its commits.
+    /// Whether this node can serve requests. A leader must have applied the first entry of its term.
+    /// A follower must be in contact with a leader in both directions, and keep up with its commits.
     pub ready: bool,
     /// The number of requests in flight on this node.
     pub in_flight: usize,

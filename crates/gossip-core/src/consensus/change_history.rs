@@ -40,7 +40,8 @@ impl ChangeRequest {
     }
 }
 
-/// The newest changes that took effect, oldest first, each with the affected node. The history is the same on all members.
+/// The newest changes that took effect, oldest first, each with the affected node.
+/// The history is the same on all members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ChangeHistory(VecDeque<(ChangeRequest, NodeId)>);
 

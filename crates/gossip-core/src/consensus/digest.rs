@@ -53,7 +53,8 @@ pub(super) enum DigestRequest {
 
 /// The outcome of [`Group::request_digest`].
 pub enum DigestInput {
-    /// Encodes the state at the requested index. Nodes of one build that applied the same entries produce the same bytes.
+    /// Encodes the state at the requested index.
+    /// Nodes of one build that applied the same entries produce the same bytes.
     Copied(Encoder),
     /// The node was already past the index, or skipped it by installing a snapshot.
     Missed,

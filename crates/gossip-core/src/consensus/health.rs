@@ -10,8 +10,8 @@ use super::machine::StateMachine;
 use super::readiness::Report;
 use super::{rules, wire};
 
-/// A follower is unhealthy if no round trip has completed within this time, or it lacks an entry that has been committed
-/// for this long.
+/// A follower is unhealthy if no round trip has completed within this time,
+/// or it lacks an entry that has been committed for this long.
 const MAX_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The usual lag of a follower under load, in entries.
@@ -45,8 +45,9 @@ impl<M: StateMachine> Group<M> {
 
     /// Whether the leader has sent nothing for the longest election timeout.
     ///
-    /// Raft forgets a silent leader only when it campaigns. A learner never does, nor does a voter that waits for its disk to
-    /// install a snapshot or a membership change. Such a node would redirect clients to a dead leader indefinitely.
+    /// Raft forgets a silent leader only when it campaigns.
+    /// A learner never does, nor does a voter that waits for its disk to install a snapshot or a membership change.
+    /// Such a node would redirect clients to a dead leader indefinitely.
     pub(super) fn is_leader_silent(&self) -> bool {
         !self.leads() && self.readiness.silent_ticks >= 2 * self.config.election_ticks
     }

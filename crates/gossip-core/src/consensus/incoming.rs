@@ -139,7 +139,8 @@ fn check_ranges(message: &Message, kind: MessageType) -> Result<(), BadMessage> 
 }
 
 fn entries(message: &Message) -> Result<(), BadMessage> {
-    // Raft reports term 0 for an index beyond the end of the log, so a message with log term 0 would match at such an index.
+    // Raft reports term 0 for an index beyond the end of the log,
+    // so a message with log term 0 would match at such an index.
     if (message.index == 0) != (message.log_term == 0) {
         return Err(BadMessage::Field { field: "log_term", value: message.log_term });
     }

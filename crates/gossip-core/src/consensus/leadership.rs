@@ -71,6 +71,7 @@ impl Leadership {
         if (view.term, view.leader) != (self.term, self.leader) {
             self.change_leader(view);
         }
+
         let now = view.now;
         match observation {
             Observation::Tick => return self.tick(view),

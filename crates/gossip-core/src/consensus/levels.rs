@@ -64,7 +64,8 @@ impl<M: StateMachine> Group<M> {
         self.levels.raising = 0;
     }
 
-    /// On the leader, raises the cluster level once all members, including learners, are reachable and support a higher one.
+    /// On the leader, raises the cluster level once all members, including learners,
+    /// are reachable and support a higher one.
     pub(super) fn raise_level(&mut self) {
         let done = self.levels.current >= self.config.raise_to;
         if done || self.clock.is_none() || self.levels.raising > self.applied {

@@ -33,7 +33,8 @@ pub trait StateMachine: Debug {
         index
     }
 
-    /// The lowest cluster level at which the command may enter the log. Nodes that support only lower levels cannot decode it.
+    /// The lowest cluster level at which the command may enter the log.
+    /// Nodes that support only lower levels cannot decode it.
     fn required_level(&self, _: &Self::Command) -> Level {
         Level::default()
     }
@@ -60,8 +61,8 @@ pub trait StateMachine: Debug {
         None
     }
 
-    /// The resource that this command frees if it succeeds. Its first waiter is proposed right after the command, so that both
-    /// commit together.
+    /// The resource that this command frees if it succeeds.
+    /// Its first waiter is proposed right after the command, so that both commit together.
     fn will_release(&self, _: &Self::Command) -> Option<Self::WaitKey> {
         None
     }
@@ -76,7 +77,8 @@ pub trait StateMachine: Debug {
         Vec::new()
     }
 
-    /// Switches to the rules and snapshot format of this cluster level (format version). The level is 0 before the first call.
+    /// Switches to the rules and snapshot format of this cluster level (format version).
+    /// The level is 0 before the first call.
     fn set_level(&mut self, _: Level) {}
 
     /// Prepares this state for a cluster that is restored from a backup. Revokes everything that the original cluster
@@ -86,14 +88,15 @@ pub trait StateMachine: Debug {
     /// Encodes the state. Nodes that applied the same entries produce the same bytes.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// [`StateMachine::snapshot`] of the current state, to be encoded later and on any thread. A large state machine makes a
-    /// cheap copy here.
+    /// [`StateMachine::snapshot`] of the current state, to be encoded later and on any thread.
+    /// A large state machine makes a cheap copy here.
     fn freeze(&self) -> Encoder {
         let bytes = self.snapshot();
         Box::new(move |sink| sink(&bytes))
     }
 
-    /// Like [`StateMachine::freeze`], but also covers the data that a restore derives. It is only hashed, never decoded.
+    /// Like [`StateMachine::freeze`], but also covers the data that a restore derives.
+    /// It is only hashed, never decoded.
     fn freeze_for_digest(&self) -> Encoder {
         self.freeze()
     }

@@ -30,8 +30,8 @@ pub(super) struct Resends {
 }
 
 impl Resends {
-    /// Whether this entry may be proposed next. A large one must not repeat a command that is still being replicated: the
-    /// first attempt will get the response, and each copy would delay all other requests again.
+    /// Whether this entry may be proposed next. A large one must not repeat a command that is still being replicated:
+    /// the first attempt will get the response, and each copy would delay all other requests again.
     pub(super) fn admit(&mut self, raft: &Raft, entry: &[u8]) -> bool {
         if entry.len() < LARGE_ENTRY {
             return true;

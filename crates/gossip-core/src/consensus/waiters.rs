@@ -14,10 +14,12 @@ pub(super) struct Waiter<M: StateMachine> {
     pub(super) command: M::Command,
     /// The caller's deadline.
     pub(super) until: Time,
-    /// The last rejection, and its log position. `None` if the command has not been tried, because others wait before it.
+    /// The last rejection, and its log position.
+    /// `None` if the command has not been tried, because others wait before it.
     pub(super) refusal: Option<(Decided, M::Answer)>,
-    /// For a command that has a [turn](StateMachine::turn): when its caller began to wait, in nanoseconds on this node's clock.
-    /// That may be before the clock's origin. It is the waiter's position in its queue.
+    /// For a command that has a [turn](StateMachine::turn): when its caller began to wait,
+    /// in nanoseconds on this node's clock. That may be before the clock's origin.
+    /// It is the waiter's position in its queue.
     pub(super) since: Option<i64>,
 }
 
@@ -92,7 +94,7 @@ impl<M: StateMachine> Waiters<M> {
     }
 
     /// Returns a waiter to the front of its queue after another rejection.
-    pub(super) fn back(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
+    pub(super) fn return_to_front(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
         self.insert(key, waiter, |queue| {
             (queue.in_log, queue.wake) = (false, wake);
             queue.waiting.first_key_value().map_or(0, |(first, _)| first - 1)

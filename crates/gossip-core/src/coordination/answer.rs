@@ -357,7 +357,8 @@ pub enum Query {
     },
     /// The use and the quotas of the caller's tenant.
     Quota,
-    /// Those of the tenants that have runs or quotas of their own, by name, regardless of the caller's tenant. For operators.
+    /// Those of the tenants that have runs or quotas of their own, by name, regardless of the caller's tenant.
+    /// For operators.
     Quotas {
         /// List only the tenants after this one.
         after: Option<TenantId>,

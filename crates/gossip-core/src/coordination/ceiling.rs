@@ -1,4 +1,5 @@
-//! The operations allowed to a run once its tenant or the cluster has reached its ceiling. `quotas.proto` has the rules.
+//! The operations allowed to a run once its tenant or the cluster has reached its ceiling.
+//! `quotas.proto` has the rules.
 //!
 //! From cluster level 4 on, each run has an allowance for the responses of its unfinished shards. It depends on nothing
 //! outside the run, and finishing a shard frees its part. So a run can always continue with some of its shards.

@@ -18,7 +18,8 @@ impl Command {
     /// because the log may contain commands that an older build accepted.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` or `LIMIT_EXCEEDED` with the field's path in the request, for example `shards[3].range.start`.
+    /// `INVALID_ARGUMENT` or `LIMIT_EXCEEDED` with the field's path in the request,
+    /// for example `shards[3].range.start`.
     pub fn check(&self) -> Checked {
         self.check_with(Planted::NONE)
     }
@@ -30,6 +31,7 @@ impl Command {
     pub fn check_with(&self, planted: Planted) -> Checked {
         self.tenant.recheck("tenant")?;
         self.run.recheck("run")?;
+
         let is_lock = matches!(self.op, Op::Lock { .. });
         if self.run.is_locks() != is_lock && (is_lock || !matches!(self.op, Op::Renew { .. } | Op::Release { .. })) {
             return invalid("run", "the run @locks has only the calls Lock, Renew and Release");
@@ -37,6 +39,7 @@ impl Command {
         if let Some(lease) = self.op.lease() {
             check_lease(lease)?;
         }
+
         match &self.op {
             Op::CreateRun { metadata } => at_most(|| "metadata".into(), MAX_METADATA, metadata.len()),
             Op::RegisterShards { shards, .. } => check_shards(shards),

@@ -22,8 +22,8 @@ pub struct Command {
     pub op: Op,
 }
 
-/// The mutations. Their `postcard` encoding is stored in logs and hashed for the op log. So new variants go last, and no field
-/// is changed.
+/// The mutations. Their `postcard` encoding is stored in logs and hashed for the op log.
+/// So new variants go last, and no field is changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Op {
@@ -115,8 +115,8 @@ pub enum Op {
     SplitReplace {
         /// The lease.
         lease: LeaseRef,
-        /// 1 to 255 ascending keys, strictly inside the range and beyond the cursor; each is the first key of a child. The
-        /// first child inherits the cursor.
+        /// 1 to 255 ascending keys, strictly inside the range and beyond the cursor; each is the first key of a child.
+        /// The first child inherits the cursor.
         cuts: Vec<Key>,
     },
     /// Splits the range at `at`: the shard keeps `[start, at)` and its lease, and a new sibling owns `[at, end)`.
@@ -143,8 +143,8 @@ pub enum Op {
     },
     /// Changes quotas. The command's run is ignored.
     SetQuotas(QuotaChange),
-    /// The leader's own entry. It advances the lease clock, so that things expire in an idle cluster too. The command's tenant,
-    /// run and op id are ignored.
+    /// The leader's own entry. It advances the lease clock, so that things expire in an idle cluster too.
+    /// The command's tenant, run and op id are ignored.
     Tick {
         /// The cluster's default byte quota, or 0 for none.
         default_quota: u64,
@@ -196,7 +196,8 @@ pub enum Op {
         worker: WorkerId,
         /// The lease duration, on the lease clock.
         lease_ms: u64,
-        /// How long the caller has waited before. Only the leader's queue uses it. It is not encoded, so it may differ in a retry.
+        /// How long the caller has waited before. Only the leader's queue uses it.
+        /// It is not encoded, so it may differ in a retry.
         #[serde(skip)]
         waited_ms: u64,
     },

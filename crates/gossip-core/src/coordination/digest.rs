@@ -1,7 +1,8 @@
 //! Encodes the state for a comparison between nodes.
 //!
-//! A snapshot cannot serve for that. It omits the derived data, and a field that it loses by mistake would be missing on both
-//! sides. So this copies the state by itself. Its patterns list every field, so that a new field cannot be forgotten.
+//! A snapshot cannot serve for that. It omits the derived data, and a field that it loses by mistake
+//! would be missing on both sides. So this copies the state by itself.
+//! Its patterns list every field, so that a new field cannot be forgotten.
 //!
 //! The indexes of names, claims and op ids are too large to copy while consensus waits. Their sizes and first entries
 //! stand for them.
@@ -54,13 +55,16 @@ fn of_run(run: &Run, now: Stamp) -> Encoder {
         deletion,
         pool,
     } = run;
+
     let fields = (*status, metadata.clone(), reason.clone(), *changed_at, *children, *limit, *retention_ms, *deletion);
     let records = (roots.clone(), log.for_digest());
     let sizes = (run.usage(), shards.oldest_spare(), *root_bytes, shards.len(), shards.count());
     let indexes =
         (shards.counts(), shards.highest_fence(), shards.next_slot(), claims.live(now), claims.next_expiry(now));
     let skipped = shards.counts().skipped;
-    let (shards, pool) = (shards.frozen(), pool.clone());
+    let shards = shards.frozen();
+    let pool = pool.clone();
+
     Box::new(move |sink| {
         write(&(fields, records, sizes, indexes, skipped), sink);
         // Unlike its encoding, this text includes the pool's indexes.

@@ -209,7 +209,8 @@ impl Rejection {
             Rejection::CursorOutOfRange => "CURSOR_OUT_OF_RANGE",
             Rejection::SplitPointInvalid { .. } => "SPLIT_POINT_INVALID",
             Rejection::WrongRunKind { .. } => "WRONG_RUN_KIND",
-            // Reuse two existing error reasons, because clients that predate lease limits already wait and retry after them.
+            // Reuse two existing error reasons,
+            // because clients that predate lease limits already wait and retry after them.
             Rejection::RunAtLimit { is_claim: false, .. } | Rejection::RunAtCeiling { is_claim: false, .. } => {
                 "LEASE_HELD"
             }

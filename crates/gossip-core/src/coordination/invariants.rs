@@ -136,12 +136,14 @@ fn check_references(run: &Run) -> Checked {
     let slots = run.shards.len() as u64;
     let shards: Vec<&Shard> = run.shards.records.iter().collect();
     let (roots, children) = shards.split_at_checked(run.roots.len()).unwrap_or((&shards, &[]));
+
     for (slot, shard) in (0..).zip(roots) {
-        let right = shard.parent.is_none() && shard.root == slot;
-        ensure(right, Rule::Bookkeeping, Some(shard), || {
+        let is_in_own_slot = shard.parent.is_none() && shard.root == slot;
+        ensure(is_in_own_slot, Rule::Bookkeeping, Some(shard), || {
             "the shard is stored in the slot of a different root shard".into()
         })?;
     }
+
     for (number, shard) in (0..).zip(children) {
         let known = shard.parent.is_some_and(|parent| u64::from(parent) < slots);
         let named = roots.get(shard.root as usize).is_some_and(|root| root.name.child(number) == shard.name);
@@ -149,10 +151,12 @@ fn check_references(run: &Run) -> Checked {
             "the shard's name or parent does not match its slot".into()
         })?;
     }
-    let made = run.children;
-    ensure(made == children.len() as u64 && roots.len() == run.roots.len(), Rule::Bookkeeping, None, || {
-        format!("the run counts {} roots and {made} children, but has {slots} shards", run.roots.len())
+
+    let child_count = run.children;
+    ensure(child_count == children.len() as u64 && roots.len() == run.roots.len(), Rule::Bookkeeping, None, || {
+        format!("the run counts {} roots and {child_count} children, but has {slots} shards", run.roots.len())
     })?;
+
     let end = run.log.slots().max().map_or(0, |last| last + 1);
     ensure(end <= slots, Rule::Bookkeeping, None, || {
         format!("the op log refers to {end} shards, but the run has {slots}")
@@ -163,8 +167,10 @@ fn check_references(run: &Run) -> Checked {
             format!("the shard counts {:?}, but the op log has {actual:?}", shard.remembered)
         })?;
     }
+
     let named = (0..).zip(&shards).all(|(slot, shard)| shard.is_vacant() || run.shards.find(&shard.name) == Some(slot));
     ensure(named, Rule::Bookkeeping, None, || "the name index does not match the shards".into())?;
+
     let roots = run.roots.len();
     let most = if run.pool.is_some() { MAX_ITEMS } else { MAX_ROOTS };
     ensure(roots <= most, Rule::Bookkeeping, None, || format!("too many root shards: {roots}"))

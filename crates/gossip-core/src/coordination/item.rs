@@ -17,8 +17,8 @@ const SHOWN_BYTES: usize = 200;
 pub struct Item(#[serde(with = "crate::bytes")] pub Vec<u8>);
 
 impl Item {
-    /// The name of the item's shard: the item itself if possible, otherwise its readable end, a colon and its hash. Stored
-    /// states contain these names, so the rule must not change.
+    /// The name of the item's shard: the item itself if possible, otherwise its readable end, a colon and its hash.
+    /// Stored states contain these names, so the rule must not change.
     pub fn shard(&self) -> ShardId {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
         let readable = |bytes: &[u8]| -> String {

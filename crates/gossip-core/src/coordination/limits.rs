@@ -36,7 +36,8 @@ pub const IDLE_TENANTS: usize = 1_024;
 pub const MAX_ITEMS: usize = 100_000;
 /// The maximum number of members of a pool.
 pub const MAX_MEMBERS: u64 = 1_024;
-/// The number of responses that the op log keeps for each item of a pool. Items are renewed for ever, so each has them all.
+/// The number of responses that the op log keeps for each item of a pool.
+/// Items are renewed for ever, so each has them all.
 pub const OP_LOG_PER_ITEM: usize = 8;
 /// The number of op ids that are remembered of quota changes, and of each pool's additions and removals.
 pub const RECENT_CHANGES: usize = 1_024;

@@ -53,7 +53,8 @@ pub(super) struct Shard {
 /// A shard's grant and checkpoint times, recorded from cluster level 1 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Timing {
-    /// The log index of the shard's last grant, or 0 if it was never granted. The shard with the lowest index is claimed first.
+    /// The log index of the shard's last grant, or 0 if it was never granted.
+    /// The shard with the lowest index is claimed first.
     pub(super) turn: u64,
     /// The time of the last grant.
     pub(super) since: Stamp,

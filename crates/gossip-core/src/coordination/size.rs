@@ -1,5 +1,5 @@
-//! The size of the state, as `quotas.proto` defines it. It estimates memory, but depends only on the replicated data, so all
-//! nodes make the same decisions.
+//! The size of the state, as `quotas.proto` defines it.
+//! It estimates memory, but depends only on the replicated data, so all nodes make the same decisions.
 
 use serde::Serialize;
 
@@ -108,7 +108,8 @@ impl ShardSizes {
         self.unfinished_cursors = self.unfinished_cursors - old.unfinished_cursors + new.unfinished_cursors;
     }
 
-    /// The bytes that holders can still add by renewing. They count from the first grant, because no renewal is refused.
+    /// The bytes that holders can still add by renewing.
+    /// They count from the first grant, because no renewal is refused.
     pub(super) fn reserved(self, responses_per_shard: usize) -> u64 {
         (self.in_use * responses_per_shard as u64).saturating_sub(self.responses) * RESPONSE
     }

@@ -77,8 +77,8 @@ impl State {
         self.data.recount_excess();
     }
 
-    /// Deletes the runs, members and shards whose time has come. It runs before every command, so what exists depends only on
-    /// the lease clock.
+    /// Deletes the runs, members and shards whose time has come.
+    /// It runs before every command, so what exists depends only on the lease clock.
     pub(super) fn expire(&mut self, index: u64) {
         let now = self.data.clock;
         while let Some((_, tenant, name)) = self.expiries.first().filter(|(at, ..)| *at <= now).cloned() {

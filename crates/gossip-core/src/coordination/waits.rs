@@ -78,7 +78,8 @@ impl State {
         }
     }
 
-    /// The queues to retry after a command. A retry may also get a final rejection, for example because the shard is Done.
+    /// The queues to retry after a command.
+    /// A retry may also get a final rejection, for example because the shard is Done.
     pub(super) fn woken_by<'a>(
         &self,
         command: &Command,

@@ -12,9 +12,10 @@ pub struct Config {
     pub id: NodeId,
     /// This node's address: 1 to [`membership::MAX_ADDRESS`] bytes.
     pub address: String,
-    /// Distinguishes this process from the node's earlier ones, and should increase with each restart: use a durable start
-    /// counter, or the wall clock in milliseconds. If it does not increase, the node corrects it as soon as a peer reports the
-    /// earlier process. Peers see a larger number, because random low bits from `seed` are appended to distinguish processes.
+    /// Distinguishes this process from the node's earlier ones, and should increase with each restart:
+    /// use a durable start counter, or the wall clock in milliseconds.
+    /// If it does not increase, the node corrects it as soon as a peer reports the earlier process.
+    /// Peers see a larger number, because random low bits from `seed` are appended to distinguish processes.
     pub incarnation: u64,
     /// The random seed. It must differ between nodes and between restarts.
     pub seed: u64,
@@ -27,8 +28,8 @@ pub struct Config {
     pub sync_stretch_above: usize,
     /// The size limit for the metadata in one message, in bytes. At least one delta is always sent.
     pub delta_bytes: usize,
-    /// In a cluster of at most this many live nodes, a node pushes its new metadata entries to every peer, which takes one
-    /// message per peer. Zero leaves them to anti-entropy.
+    /// In a cluster of at most this many live nodes, a node pushes its new metadata entries to every peer,
+    /// which takes one message per peer. Zero leaves them to anti-entropy.
     pub push_up_to: usize,
     /// The shortest time between two pushes. Entries that are published in between share the next push.
     pub push_interval: Duration,
@@ -115,7 +116,8 @@ pub enum Event {
     MemberLeft(NodeId),
     /// A node and its metadata were removed from the view.
     MemberForgotten(NodeId),
-    /// A node's metadata entry was set, or was dropped because that node restarted. [`super::Node::view`] has the value.
+    /// A node's metadata entry was set, or was dropped because that node restarted.
+    /// [`super::Node::view`] has the value.
     FactChanged {
         /// The node that published the metadata entry.
         owner: NodeId,

@@ -51,7 +51,8 @@ impl Node {
         self.outputs.extend(live.map(|(to, _)| Output::Send { to: *to, message: message.clone() }));
     }
 
-    /// Asks `from` for its earlier entries if one of its pushes was lost. Its later pushes are ignored until they arrive.
+    /// Asks `from` for its earlier entries if one of its pushes was lost.
+    /// Its later pushes are ignored until they arrive.
     pub(super) fn request_missed_push(&mut self, from: NodeId, deltas: &[Delta]) {
         let ours = self.entry(from);
         let leaves_gap = |delta: &Delta| {

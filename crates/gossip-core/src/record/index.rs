@@ -63,8 +63,9 @@ pub fn read_part<V: Values>(
     Ok(())
 }
 
-/// An index of the records on one node's disk. The caller writes each [`part`] of a snapshot itself. The parts must be durable
-/// before the snapshot's header is written, and must be kept until the next snapshot's header is written.
+/// An index of the records on one node's disk. The caller writes each [`part`] of a snapshot itself.
+/// The parts must be durable before the snapshot's header is written,
+/// and must be kept until the next snapshot's header is written.
 #[derive(Debug)]
 pub struct RecordIndex {
     chunks: Chunks,
@@ -122,6 +123,7 @@ impl RecordIndex {
                 let value = Some(seal(HARD_STATE, &HardStateRecord::from(state)));
                 changes.push(Change { key: HARD_STATE.to_vec(), value });
             }
+
             if let Some(record) = &write.snapshot {
                 self.put_snapshot(&mut changes, record);
                 if !write.keeps_log {
@@ -129,6 +131,7 @@ impl RecordIndex {
                     appended = Cow::Borrowed(&[]);
                 }
             }
+
             if let Some(first) = write.entries.first() {
                 if appended.is_empty() {
                     appended = Cow::Borrowed(&write.entries);
@@ -139,6 +142,7 @@ impl RecordIndex {
                 }
             }
         }
+
         self.chunks.append(&mut changes, values, &appended)?;
         self.compact_to = writes.iter().filter_map(|write| write.compact_to).fold(self.compact_to, u64::max);
         self.chunks.compact(&mut changes, self.compact_to);

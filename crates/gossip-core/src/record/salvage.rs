@@ -78,7 +78,7 @@ impl Salvage {
             Some((_, 1..)) if !self.reader.is_incomplete() && self.end_unknown => return Ok(()),
             _ => {}
         }
-        let Some((entries, _)) = self.reader.take(key, value, Planted::NONE)? else { return Ok(()) };
+        let Some((entries, _)) = self.reader.add_piece(key, value, Planted::NONE)? else { return Ok(()) };
         let first = entries[0].index;
         self.log.split_off(&first);
         self.chunks.split_off(&first);
@@ -109,6 +109,7 @@ impl Salvage {
         if self.reader.is_incomplete() {
             self.gap();
         }
+
         let newest = self.newest_snapshot();
         let mut intact = Vec::new();
         for (index, data) in join_parts(parts) {
@@ -118,13 +119,16 @@ impl Salvage {
         if newest > 0 && !intact.iter().any(|snapshot| snapshot.index == newest) {
             self.damage.push(format!("the snapshot at entry {newest} is corrupt or missing"));
         }
+
         let best =
             intact.into_iter().max_by_key(|snapshot| (self.reach(snapshot), snapshot.index == newest, snapshot.index));
         let Some(snapshot) = best else { return (None, self.damage) };
+
         let last_saved = self.reach(&snapshot);
         let last_entry = self.log.last_key_value().map_or(0, |(index, _)| *index);
         let last_known = last_saved.max(last_entry).max(newest).max(self.hard_state.commit);
         let loss = Loss { last_saved, last_known, end_unknown: self.end_unknown };
+
         let saved = self.log.into_values().map(|(entry, _)| entry);
         let entries: Vec<Entry> =
             saved.filter(|entry| entry.index > snapshot.index && entry.index <= last_saved).collect();
@@ -145,7 +149,8 @@ impl Salvage {
         let mut term = snapshot.term;
         let mut previous_gaps = None;
         while let Some((entry, gaps)) = self.log.get(&(last + 1)) {
-            // A lost write may have replaced the previous entry, unless that entry was committed or came from the same leader.
+            // A lost write may have replaced the previous entry,
+            // unless that entry was committed or came from the same leader.
             let maybe_replaced = previous_gaps.is_some_and(|previous| previous != *gaps && last > self.gaps[previous]);
             if entry.term < term || (entry.term != term && maybe_replaced) {
                 break;

@@ -30,8 +30,8 @@ fn last_leader(net: &Net) -> u64 {
     *net.leaders.last_key_value().expect("a leader").1
 }
 
-/// Submits a command at each step, and returns the longest time in which none was applied within a second. A throttled link
-/// delivers one message in each step, which is about a third of what the leader sends.
+/// Submits a command at each step, and returns the longest time in which none was applied within a second.
+/// A throttled link delivers one message in each step, which is about a third of what the leader sends.
 fn longest_outage(net: &mut Net, length: Duration) -> Duration {
     let (end, mut last, mut longest) = (net.now + length, net.now, Duration::ZERO);
     let mut pending = Vec::new();

@@ -1,4 +1,5 @@
-//! The cluster level (format version) is raised once every member supports a higher one, and determines the stored formats.
+//! The cluster level (format version) is raised once every member supports a higher one,
+//! and determines the stored formats.
 
 use std::time::Duration;
 

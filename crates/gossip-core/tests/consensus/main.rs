@@ -189,7 +189,8 @@ fn large_entries_trigger_a_snapshot_and_compaction() {
     for id in 1..=3 {
         let status = net.group(id).status();
         assert!(status.snapshot > 200, "node {id}: {status:?}");
-        // The log may hold the entries since the snapshot, up to the snapshot's size, plus the entries kept after compaction.
+        // The log may hold the entries since the snapshot, up to the snapshot's size,
+        // plus the entries kept after compaction.
         let most = net.hosts[&id].disk.snapshot.as_ref().map_or(0, |s| s.data.len() as u64).max(2_000) + 500;
         assert!(status.log_bytes <= most + 200, "node {id}: {most} {status:?}");
     }

@@ -79,7 +79,8 @@ fn a_leader_is_elected_on_disks_that_are_slower_than_the_election_timeout() {
     }
 }
 
-/// After a late vote, the candidate expects slow disks. It must not spend that long waiting for a message that was lost.
+/// After a late vote, the candidate expects slow disks.
+/// It must not spend that long waiting for a message that was lost.
 #[test]
 fn a_lost_message_after_a_late_vote_costs_one_election_timeout() {
     for (lost_as, seed) in

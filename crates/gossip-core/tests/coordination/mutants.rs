@@ -1,4 +1,5 @@
-//! Planted bugs must produce wrong responses instead of crashing. The tests of `gossip-sim` check that each one is caught.
+//! Planted bugs must produce wrong responses instead of crashing.
+//! The tests of `gossip-sim` check that each one is caught.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::*;

@@ -43,7 +43,8 @@ fn every_mutation_is_replayed_without_a_second_effect() {
         answers.push((op_id, op.clone(), replayed(&mut world, op_id, op)));
         world.state.check_invariants().unwrap();
     }
-    // Each op id still gets its original response after all other operations, in an ended run and long after every lease expired.
+    // Each op id still gets its original response after all other operations,
+    // in an ended run and long after every lease expired.
     world.now += 1_000 * LEASE;
     for (op_id, op, first) in answers {
         assert_eq!(world.apply("r", op_id, op).unwrap(), first);

@@ -94,7 +94,8 @@ fn republishing_the_same_value_emits_no_event() {
     assert!(net.events.is_empty(), "{:?}", net.events);
 }
 
-/// The new process's metadata wins even if it starts with the same or a lower incarnation, as after the wall clock is set back.
+/// The new process's metadata wins even if it starts with the same or a lower incarnation,
+/// as after the wall clock is set back.
 #[test]
 fn restart_overrides_old_facts_even_with_a_lower_incarnation() {
     for incarnation in [1_000, 999, 3] {
@@ -132,8 +133,9 @@ fn restarts_above_the_same_incarnation_stay_distinct() {
     }
 }
 
-/// A node restarts twice with a lower incarnation than it first had, as when the wall clock was set back. After each restart it
-/// can reach only peers that have seen just the first process: three peers, and then a fourth that is partitioned from them.
+/// A node restarts twice with a lower incarnation than it first had, as when the wall clock was set back.
+/// After each restart it can reach only peers that have seen just the first process:
+/// three peers, and then a fourth that is partitioned from them.
 pub(crate) fn restarts_stay_distinct(plan: Plan) -> Result<(), String> {
     let apart = |net: &mut Net, side: &[u64], others: &[u64]| {
         net.cut = side.iter().flat_map(|a| others.iter().flat_map(|b| [(*a, *b), (*b, *a)])).collect();

@@ -12,8 +12,8 @@ fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Invariant G2: the expected round count of push-pull on a complete graph. A mean outside the tolerance indicates biased peer
-/// selection.
+/// Invariant G2: the expected round count of push-pull on a complete graph.
+/// A mean outside the tolerance indicates biased peer selection.
 fn assert_rounds(nodes: u64, samples: usize, mean: f64, p99: u32) {
     let taken = rounds(nodes, samples, 3);
     let measured = taken.iter().sum::<u32>() as f64 / taken.len() as f64;
@@ -47,8 +47,8 @@ fn fact_spreads_within_the_time_bound() {
     }
 }
 
-/// A node sends a ping and an ack each second, and exchanges at most three messages each half second. Digests grow with the
-/// cluster. In small clusters, each new entry also costs one message per peer.
+/// A node sends a ping and an ack each second, and exchanges at most three messages each half second.
+/// Digests grow with the cluster. In small clusters, each new entry also costs one message per peer.
 #[test]
 #[ignore = "slow"]
 fn only_digests_and_pushes_grow_with_cluster_size() {

@@ -79,7 +79,8 @@ fn refutation_without_a_new_incarnation_is_ignored() {
     assert!(seen(|seed| dies(plan(seed, Mutant::RefutationKeepsIncarnation))) >= 15);
 }
 
-/// The number of seeds, out of 20, for which a check fails with the planted bug. Other tests show that it passes without the bug.
+/// The number of seeds, out of 20, for which a check fails with the planted bug.
+/// Other tests show that it passes without the bug.
 fn failing(mutant: Mutant, verdict: impl Fn(Plan) -> Verdict) -> usize {
     seen(|seed| verdict(plan(seed, mutant)).is_err())
 }

@@ -60,9 +60,10 @@ fn several_paused_nodes_do_not_affect_healthy_nodes() {
     }
 }
 
-/// All messages to and from one node take 0.6 s, longer than the probe timeout. That node suspects a peer once or twice and then
-/// extends its timeouts. With three nodes it gets less feedback, and raises a few more suspicions in two minutes. No node is
-/// declared dead.
+/// All messages to and from one node take 0.6 s, longer than the probe timeout.
+/// That node suspects a peer once or twice and then extends its timeouts.
+/// With three nodes it gets less feedback, and raises a few more suspicions in two minutes.
+/// No node is declared dead.
 pub(crate) fn check_slow_node(nodes: u64, plan: Plan) -> Verdict {
     let false_positives = slow(nodes, plan, Duration::from_millis(600));
     ensure(false_positives.deaths + false_positives.deaths_by_faulty == 0, "deaths", false_positives)?;

@@ -23,7 +23,7 @@ impl Membership {
             return;
         }
         match claim.state.status {
-            Status::Alive | Status::Left if claim.state > current => self.take(now, claim),
+            Status::Alive | Status::Left if claim.state > current => self.apply_directly(now, claim),
             Status::Alive | Status::Left => {}
             Status::Suspect => self.handle_suspicion(now, claim, current),
             Status::Dead => self.handle_death(now, claim, current),
@@ -31,7 +31,7 @@ impl Membership {
     }
 
     /// Applies a membership update directly, without waiting for the affected node to refute it.
-    fn take(&mut self, now: Time, claim: &Claim) {
+    fn apply_directly(&mut self, now: Time, claim: &Claim) {
         self.set(now, claim.node, claim.state);
         if let Some(member) = self.members.get_mut(&claim.node).filter(|_| !claim.address.is_empty()) {
             member.address.clone_from(&claim.address);
@@ -79,7 +79,7 @@ impl Membership {
     /// paused or partitioned therefore cannot declare healthy peers dead.
     fn handle_death(&mut self, now: Time, claim: &Claim, current: MemberState) {
         if !rules::delays_reported_death(self.planted) && claim.state > current {
-            return self.take(now, claim);
+            return self.apply_directly(now, claim);
         }
         let suspected = MemberState { incarnation: claim.state.incarnation, status: Status::Suspect };
         if suspected > current {

@@ -118,12 +118,15 @@ impl Membership {
         now: Time,
     ) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
+
         // Use a separate RNG stream, so that generating the random low bits does not affect other random choices.
         let mut marks = random.clone();
         marks.set_stream(1);
         let mark = if rules::marks_incarnations(planted) { marks.random_range(0..1 << MARK_BITS) } else { 0 };
+
         // Randomize the first probe time, so that nodes that start together do not probe in lockstep.
         let next_probe = now + config.probe_interval.mul_f64(random.random_range(0.0..1.0));
+
         let mut membership = Membership {
             id,
             address,
@@ -285,10 +288,12 @@ impl Membership {
         self.health.score()
     }
 
-    /// The membership updates to piggyback on the next message to `to`: first any update about `to` itself, then recent ones.
+    /// The membership updates to piggyback on the next message to `to`:
+    /// first any update about `to` itself, then recent ones.
     pub fn piggyback_claims(&mut self, to: NodeId) -> Vec<Claim> {
         let mut claims = Vec::new();
-        // The "buddy system" of Lifeguard (section IV.C): a suspected node learns of the suspicion from the very next message.
+        // The "buddy system" of Lifeguard (section IV.C):
+        // a suspected node learns of the suspicion from the very next message.
         if self.members.get(&to).is_some_and(|member| member.state.status != Status::Alive) {
             claims.extend(self.claim(to));
         }

@@ -55,13 +55,15 @@ impl Suspicion {
         self.confirmed_by.len()
     }
 
-    /// The originator to report when `sender` forwards this suspicion: `sender` if its own probe failed, otherwise the node
-    /// that first raised it. Confirmations must be independent, so forwarding does not count as one (Lifeguard, section IV.B).
+    /// The originator to report when `sender` forwards this suspicion: `sender` if its own probe failed,
+    /// otherwise the node that first raised it. Confirmations must be independent,
+    /// so forwarding does not count as one (Lifeguard, section IV.B).
     pub(super) fn accuser(&self, sender: NodeId) -> NodeId {
         if self.confirmed_by.contains(&sender) { sender } else { self.first }
     }
 
-    /// Records another node that suspects the peer, if that still shortens the timeout. Returns whether it was recorded.
+    /// Records another node that suspects the peer, if that still shortens the timeout.
+    /// Returns whether it was recorded.
     pub(super) fn confirm(&mut self, config: &Config, by: NodeId) -> bool {
         let counts = by != self.first
             && !self.reported_dead
