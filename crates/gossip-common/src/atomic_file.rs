@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use fs4::fs_std::FileExt;
 use tempfile::NamedTempFile;
 
-/// The name prefix of temporary files. A writer locks its file, so an unlocked file was left behind by a killed process.
+/// The name prefix of temporary files.
+/// A writer locks its file, so an unlocked file was left behind by a killed process.
 const PREFIX: &str = ".gossip-partial-";
 
 /// A file that appears under its name only when it is complete.

@@ -7,7 +7,8 @@ use std::path::{Component, Path, PathBuf};
 /// The file names that a node uses in its data folder.
 const NODE_FILES: [&str; 8] = ["LOCK", "identity", "starts", "witness", "failed", "differs", "db", "journal"];
 
-/// The depth of the deepest file in a data folder, `db/blobs/N`. This limit also stops the traversal of symbolic link cycles.
+/// The depth of the deepest file in a data folder, `db/blobs/N`.
+/// This limit also stops the traversal of symbolic link cycles.
 const DEPTH: usize = 3;
 
 /// Checks that `path`, which need not exist, is not one of a node's data files.
@@ -36,7 +37,8 @@ pub fn contains(folder: &Path, path: &Path) -> bool {
     resolve(path).ancestors().filter_map(|above| fs::metadata(above).ok()).any(|above| contains_file(folder, &above))
 }
 
-/// Whether this file or directory is the data folder or is in it. Parts of the folder may be symbolic links to other disks.
+/// Whether this file or directory is the data folder or is in it.
+/// Parts of the folder may be symbolic links to other disks.
 pub fn contains_file(folder: &Path, file: &Metadata) -> bool {
     fn search(path: &Path, file: &Metadata, depth: usize) -> bool {
         let mut entries = fs::read_dir(path).into_iter().flatten().flatten();

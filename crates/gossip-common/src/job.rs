@@ -1,8 +1,9 @@
 //! How a job is stored in a run. `gossipctl` writes these records, and the status page reads them.
 //!
-//! A job is a run whose metadata is a [`Job`]. Its items are numbered from 0, and a key is an item's position in zero-padded
-//! decimal digits. A shard's cursor is the position of its next item, and the cursor's token is a [`ShardState`]. A failed item is
-//! split off into a shard of its own, which is then parked.
+//! A job is a run whose metadata is a [`Job`].
+//! Its items are numbered from 0, and a key is an item's position in zero-padded decimal digits.
+//! A shard's cursor is the position of its next item, and the cursor's token is a [`ShardState`].
+//! A failed item is split off into a shard of its own, which is then parked.
 
 mod state;
 
@@ -37,7 +38,8 @@ pub struct Job {
     pub id: String,
 }
 
-/// The type of a job's items. A version that does not know a kind refuses the job, so a new kind needs no new [`FORMAT`].
+/// The type of a job's items.
+/// A version that does not know a kind refuses the job, so a new kind needs no new [`FORMAT`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -91,8 +93,8 @@ impl Job {
         (position <= self.items && self.key(position) == key).then_some(position)
     }
 
-    /// The positions of the items that a shard has not processed. Pass no cursor to get all of its items. Returns `None` if a key
-    /// does not belong to this job, which can happen after a manual split or checkpoint.
+    /// The positions of the items that a shard has not processed. Pass no cursor to get all of its items.
+    /// Returns `None` if a key does not belong to this job, which can happen after a manual split or checkpoint.
     pub fn remaining(&self, start: &[u8], end: &[u8], cursor: Option<&[u8]>) -> Option<Range<u64>> {
         Some(self.position(cursor.unwrap_or(start))?..self.position(end)?)
     }

@@ -1,8 +1,9 @@
 //! The table of error reasons, and the wire format of errors.
 //!
-//! An error is a `google.rpc.Status`. Its `ErrorInfo` has the reason, the domain [`DOMAIN`] and metadata. It has a `RetryInfo` if
-//! waiting helps, and a `BadRequest` if a field is invalid. After a *definite* error, the request has changed nothing and never
-//! will. An error without details, such as a broken connection, is indefinite.
+//! An error is a `google.rpc.Status`. Its `ErrorInfo` has the reason, the domain [`DOMAIN`] and metadata.
+//! It has a `RetryInfo` if waiting helps, and a `BadRequest` if a field is invalid.
+//! After a *definite* error, the request has changed nothing and never will.
+//! An error without details, such as a broken connection, is indefinite.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// The domain of our `ErrorInfo`s.
 pub const DOMAIN: &str = "gossip-rs";
 
-/// The size limit for a message, in bytes. Headers carry up to three encoded copies of it, and many libraries accept only 8 KiB
-/// of headers. A longer message would look like a broken connection.
+/// The size limit for a message, in bytes. Headers carry up to three encoded copies of it,
+/// and many libraries accept only 8 KiB of headers. A longer message would look like a broken connection.
 const MAX_MESSAGE: usize = 1_000;
 
 /// Shortens a long message by removing its middle.
@@ -78,8 +79,8 @@ const NO: Option<bool> = Some(false);
 
 /// All reasons, in the order of their protobuf numbers.
 ///
-/// Add new rows at the end. Then run `UPDATE_ERRORS=1 cargo test -p gossip-proto` to regenerate `errors.proto`, the client's
-/// `Reason` and the table in `docs/reference/errors.md`.
+/// Add new rows at the end. Then run `UPDATE_ERRORS=1 cargo test -p gossip-proto` to regenerate `errors.proto`,
+/// the client's `Reason` and the table in `docs/reference/errors.md`.
 pub const REASONS: &[Reason] = &[
     row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "fix the field that `field` names"),
     row(
@@ -251,8 +252,8 @@ impl ErrorDetail {
     }
 }
 
-/// An indefinite `INTERNAL` error, for a bug or a system failure. It carries details so that the server does not mistake it for
-/// a request that failed to decode.
+/// An indefinite `INTERNAL` error, for a bug or a system failure.
+/// It carries details so that the server does not mistake it for a request that failed to decode.
 pub fn broken(message: impl Into<String>) -> Status {
     let message = shortened(message.into());
     let details = ErrorDetails::with_debug_info(Vec::new(), message.clone());

@@ -47,7 +47,8 @@ pub trait Backend: Debug + Send + Sync {
     /// Free bytes on the file system of this path, which need not exist.
     fn available_space(&self, path: &Path) -> io::Result<u64>;
 
-    /// Creates a file and locks it until the returned handle is dropped. Returns `None` if another process holds the lock.
+    /// Creates a file and locks it until the returned handle is dropped.
+    /// Returns `None` if another process holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn File>>>;
 
     /// Opens or creates the database in an existing directory. Its main file is `db`.

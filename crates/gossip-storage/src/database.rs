@@ -23,7 +23,8 @@ pub(crate) const WRITES: &[u8] = b"meta/writes";
 
 /// The layout at cluster level 0: the database holds everything.
 pub(crate) const VERSION: u32 = 2;
-/// The layout from cluster level 1 on: the database holds the parts of snapshots, and the journal holds the other records.
+/// The layout from cluster level 1 on: the database holds the parts of snapshots,
+/// and the journal holds the other records.
 pub(crate) const JOURNALED: u32 = 3;
 
 /// Sets one of the metadata keys.

@@ -9,8 +9,8 @@ use crate::backend::{Backend, File, OpenMode};
 use crate::error::{StoreError, cannot};
 use crate::os::Os;
 
-/// Marks a folder in which a sync has failed. Linux keeps the unsynced data in its cache as if it were written: the next process
-/// would read it, acknowledge it, and lose it with the next power loss.
+/// Marks a folder in which a sync has failed. Linux keeps the unsynced data in its cache as if it were written:
+/// the next process would read it, acknowledge it, and lose it with the next power loss.
 const FAILED: &str = "failed";
 
 /// Writes to the database stop when fewer bytes than this are free, so that a full disk never tears its log.
@@ -25,7 +25,8 @@ pub struct Sizes {
     pub segment: usize,
     /// The journal preallocates this many zero bytes at a time.
     pub preallocation: usize,
-    /// The size of one snapshot part. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
+    /// The size of one snapshot part.
+    /// Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
     pub part: usize,
     /// The size of one piece of a snapshot that is sent to a peer.
     pub piece: usize,
@@ -99,7 +100,8 @@ impl DataDir {
         let fail = |error| StoreError::Foreign(format!("cannot create data folder {self}: {error}"));
         self.backend.create_dir(&self.path).map_err(fail)?;
         for parent in self.path.ancestors().skip(1) {
-            // Skip directories that we cannot read or whose file system does not support syncs: we have created nothing in them.
+            // Skip directories that we cannot read or whose file system does not support syncs:
+            // we have created nothing in them.
             let unsupported = [
                 ErrorKind::PermissionDenied,
                 ErrorKind::ReadOnlyFilesystem,
@@ -135,8 +137,8 @@ impl DataDir {
         self.synced(self.backend.sync_dir(path).map_err(cannot("sync", path)))
     }
 
-    /// Returns the result of a sync, and marks the folder if the sync failed. The marker lasts at least as long as the cached
-    /// data.
+    /// Returns the result of a sync, and marks the folder if the sync failed.
+    /// The marker lasts at least as long as the cached data.
     pub(crate) fn synced(&self, result: Result<(), StoreError>) -> Result<(), StoreError> {
         result.inspect_err(|error| {
             let marked = self.backend.open(&self.join(FAILED), OpenMode::Truncate).and_then(|file| {

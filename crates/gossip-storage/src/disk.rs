@@ -60,10 +60,12 @@ impl Disk {
         let identity = Arc::new(IdentityFile::open(&dir, identity)?);
         let db = Db::open(&dir)?;
         let mut witness = Witness::open(&dir)?;
+
         dir.sync_dir(&dir.join(database::FOLDER))?;
         dir.sync_dir(&dir.path)?;
         // A killed process may have left unsynced writes in the cache, and this process will rely on them.
         db.sync()?;
+
         check_owner(&db, &identity)?;
         let journal = read_journal(&db, identity.identity().folder_id)?;
         let writes = last_write(&db, journal.as_ref())?;
@@ -71,9 +73,11 @@ impl Disk {
             journal.iter().try_for_each(Journal::check_tail)?;
             witness.check(writes)?;
         }
+
         let (recovered, records) = RecordIndex::recover(&Records(&db, journal.as_ref()), dir.sizes.part, planted)?;
         let journal = journal.map(Journal::resume).transpose()?;
         witness.record(writes)?;
+
         let disk = Disk {
             identity: Arc::clone(&identity),
             snapshots: Snapshots::new(&db, recovered.snapshot.as_ref().map_or(0, |record| record.index))?,
@@ -112,11 +116,15 @@ impl Disk {
         let bytes = entries.map(|entry| (entry.data.len() + entry.context.len() + 64) as u64).sum();
         let reserve = if self.journal.is_some() { JOURNAL_RESERVE } else { DATABASE_RESERVE };
         self.dir.check_room_above(reserve, bytes)?;
+
         if self.journal.is_none() && self.identity.level().has_journal() {
             self.move_to_journal()?;
         }
+
+        // A snapshot's parts must be durable before the record that refers to them.
         let snapshot = writes.iter().rev().find_map(|write| write.snapshot.as_ref());
         snapshot.into_iter().try_for_each(|record| self.snapshots.stage(record))?;
+
         let changes = self.records.put(&Records(&self.db, self.journal.as_ref()), writes)?;
         self.apply(changes)?;
         if let Some(record) = snapshot {
@@ -136,8 +144,8 @@ impl Disk {
         self.witness.record(self.writes)
     }
 
-    /// Copies the log into a new journal. The journal is only used once the database records the switch; after a crash before
-    /// that, it is recreated.
+    /// Copies the log into a new journal. The journal is only used once the database records the switch;
+    /// after a crash before that, it is recreated.
     fn move_to_journal(&mut self) -> Result<(), StoreError> {
         let mut copies = Changes::new();
         let mut removals = Changes::new();

@@ -46,8 +46,8 @@ pub struct Identity {
     pub folder_id: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
-    /// Whether all other founding members have stored the folder id. Until then the node sends no Raft messages, because the loss
-    /// of its folder could not be detected.
+    /// Whether all other founding members have stored the folder id.
+    /// Until then the node sends no Raft messages, because the loss of its folder could not be detected.
     pub met: bool,
     /// Whether the database was created. From then on a missing database means lost data.
     pub stored: bool,
@@ -175,8 +175,8 @@ impl IdentityFile {
         match look(dir.clone())? {
             Some(found) if found.folder_id == identity.folder_id && found.node == identity.node => {
                 if found == identity {
-                    // A killed process may have renamed the identity file without a sync. No other file may become durable before
-                    // it.
+                    // A killed process may have renamed the identity file without a sync.
+                    // No other file may become durable before it.
                     dir.sync_dir(&dir.path)?;
                 } else {
                     write(dir, &identity)?;

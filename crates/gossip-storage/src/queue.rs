@@ -15,8 +15,8 @@ pub struct WriteQueue {
 }
 
 impl WriteQueue {
-    /// Accepts writes, in order. Passes a batch to `write` if any write must be durable. Returns the last ticket if it need not
-    /// wait for the disk.
+    /// Accepts writes, in order. Passes a batch to `write` if any write must be durable.
+    /// Returns the last ticket if it need not wait for the disk.
     pub fn push(&mut self, writes: Vec<Persist>, write: impl FnOnce(Vec<Persist>)) -> Option<Ticket> {
         let newest = Ticket(writes.last()?.ticket);
         // A snapshot replaces entries that were durable, so it must be durable too.
@@ -31,7 +31,8 @@ impl WriteQueue {
         None
     }
 
-    /// Records that all batches up to `durable` are on disk. Returns the last ticket that was waiting only for those batches.
+    /// Records that all batches up to `durable` are on disk.
+    /// Returns the last ticket that was waiting only for those batches.
     pub fn settle(&mut self, durable: Ticket) -> Ticket {
         let done = self.in_flight.partition_point(|(last, _)| *last <= durable);
         self.in_flight.drain(..done).next_back().map_or(durable, |(_, behind)| behind)

@@ -55,6 +55,7 @@ pub fn salvage_with(
     let mut damage = Vec::new();
     let identity = read_identity(&dir, &mut damage)?;
     let _lock = dir.lock()?;
+
     let Scan { mut records, damage: in_database } = dir.backend.scan_database(&dir.join(database::FOLDER));
     damage.extend(in_database);
     let database_file = dir.join(database::FOLDER).join("db");
@@ -66,6 +67,7 @@ pub fn salvage_with(
         }
         None => damage.push(format!("{} has lost its metadata", database_file.display())),
     }
+
     let folder_id = meta(&records, OWNER).or(identity.as_ref().map(|identity| identity.folder_id));
     let mut reader = Reader {
         dir: &dir,
@@ -82,23 +84,27 @@ pub fn salvage_with(
         reader.read_database()?;
         reader.check_witness(&database_file);
     }
+
     let Reader { salvage, damage: in_log, snapshots, .. } = reader;
     if let Some(newest) = snapshots.last().filter(|_| in_log.is_empty()) {
         // The node never relied on a snapshot that its intact log does not refer to.
         records.split_off(&part_keys(0..newest.saturating_add(1)).end);
     }
     damage.extend(in_log);
+
     records.retain(|key, _| is_part(key));
     if let Some(initial) = identity.as_ref().and_then(initial_state) {
         let keys = part_keys(initial.index..initial.index + 1);
         records.retain(|key, _| !keys.contains(key));
         records.extend([part(initial.index, 0, &initial.data)]);
     }
+
     let (found, problems) = salvage.finish(records.into_iter());
     let in_snapshot = |line: &String| line.starts_with("the snapshot");
     let (of_snapshots, of_records): (Vec<_>, Vec<_>) = problems.into_iter().partition(in_snapshot);
     damage.extend(of_records);
     damage.extend(of_snapshots.iter().map(|line| format!("{}: {line}", database_file.display())));
+
     let Some((recovered, loss)) = found else {
         return Err(StoreError::Damaged(if damage.is_empty() {
             format!("{dir} contains no state yet")
@@ -199,6 +205,7 @@ impl Reader<'_> {
         let Some(&first) = segments.first() else {
             return self.gap(format!("{} is missing or empty", folder.display()));
         };
+
         let mut next = first;
         let mut oldest = first;
         for segment in segments {
@@ -207,6 +214,7 @@ impl Reader<'_> {
             let bytes = self.ok(read).unwrap_or_default();
             self.missing(next, segment, &folder);
             next = next.max(segment);
+
             let mut rest = &bytes[..];
             while let Some((offset, frame)) = frame::find(rest, folder_id, next) {
                 if offset > 0 && self.read_corrupt_frame(&rest[..offset]) && frame.number == next + 1 {
@@ -222,18 +230,20 @@ impl Reader<'_> {
                 oldest = frame.oldest;
                 rest = &rest[offset + frame.bytes.len()..];
             }
+
             if rest.iter().any(|byte| *byte != 0) {
                 self.read_corrupt_frame(rest);
                 self.gap(format!("{} ends with a torn or corrupt write", path.display()));
             }
         }
+
         if oldest < first {
             self.damage.push(format!("the segments of {} before write {first} are missing", folder.display()));
         }
     }
 
-    /// The records in a corrupt frame have their own checksums, but the frame's removals do not. Returns whether all its records
-    /// were found.
+    /// The records in a corrupt frame have their own checksums, but the frame's removals do not.
+    /// Returns whether all its records were found.
     fn read_corrupt_frame(&mut self, bytes: &[u8]) -> bool {
         let mut end = 0;
         for (key, value) in frame::changes(bytes).take_while(|(key, _)| !key.is_empty()) {

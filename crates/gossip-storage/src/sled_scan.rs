@@ -1,7 +1,8 @@
 //! Finds records in the files of sled 0.34 without opening the database.
 //!
-//! sled cannot be used on damaged files: it may panic, and it erases everything after the first corrupt message. This reader
-//! only reads, and continues after corruption. It ignores removals, so it suits only records that are never modified.
+//! sled cannot be used on damaged files: it may panic, and it erases everything after the first corrupt message.
+//! This reader only reads, and continues after corruption.
+//! It ignores removals, so it suits only records that are never modified.
 //!
 //! ```text
 //! segment  u32 CRC, u64 log position, u64 (unused here), messages
@@ -66,7 +67,8 @@ pub(crate) fn is_intact(path: &Path) -> bool {
 struct Scanner {
     dir: PathBuf,
     records: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Records that follow invalid bytes in their segment. They may be left over from its earlier use, so `records` overrides them.
+    /// Records that follow invalid bytes in their segment.
+    /// They may be left over from its earlier use, so `records` overrides them.
     after_damage: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The key prefix of each page.
     prefixes: BTreeMap<u64, Vec<u8>>,
@@ -82,6 +84,7 @@ impl Scanner {
             let mut bytes = vec![0; (length - offset).min(limit as u64) as usize];
             file.read_exact_at(&mut bytes, offset).map(|()| bytes)
         };
+
         let mut segments = Vec::new();
         for offset in (0..length).step_by(segment_size) {
             let header = read(offset, SEGMENT_HEADER_LEN).unwrap_or_default();
@@ -95,6 +98,7 @@ impl Scanner {
                 segments.push((first.segment, offset));
             }
         }
+
         segments.sort_unstable();
         for (number, offset) in segments {
             match read(offset, segment_size).map(|bytes| self.read_segment(&bytes, number)) {
@@ -108,7 +112,8 @@ impl Scanner {
         Ok(())
     }
 
-    /// Returns the offset of the first corrupt message. Invalid bytes at the end are normal, because segments are reused.
+    /// Returns the offset of the first corrupt message.
+    /// Invalid bytes at the end are normal, because segments are reused.
     fn read_segment(&mut self, bytes: &[u8], number: u64) -> Option<usize> {
         let mut first_damage = None;
         let mut at = SEGMENT_HEADER_LEN;

@@ -1,8 +1,9 @@
 //! A small file with the sequence number of the last durable write.
 //!
-//! sled and the journal cannot tell a corrupt last record from a torn one, and drop it. A flipped bit could thus silently
-//! remove an acknowledged entry or vote. Therefore every write has a sequence number, which is copied into this file once the
-//! write is durable. The file is not synced: after a power loss it may hold an older number, but never a newer one.
+//! sled and the journal cannot tell a corrupt last record from a torn one, and drop it.
+//! A flipped bit could thus silently remove an acknowledged entry or vote.
+//! Therefore every write has a sequence number, which is copied into this file once the write is durable.
+//! The file is not synced: after a power loss it may hold an older number, but never a newer one.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -13,7 +14,8 @@ use crate::error::{StoreError, cannot};
 
 pub(crate) const FILE: &str = "witness";
 
-/// The size of a slot: a write number and its checksum. Two slots are written alternately, so that a torn write leaves one valid.
+/// The size of a slot: a write number and its checksum.
+/// Two slots are written alternately, so that a torn write leaves one valid.
 const SLOT: usize = 12;
 
 #[derive(Debug)]

@@ -90,11 +90,13 @@ impl Credentials {
         let Inner { files, node_uri, .. } = &*self.0;
         self.lock().last_reload = Instant::now();
         let old = self.lock().contents.clone();
+
         let ca = read("ca", &files.ca);
         let own = read_own(files);
         let mut problem = own.as_ref().err().or(ca.as_ref().err()).cloned();
         let ca = ca.unwrap_or_else(|_| old.ca.clone());
         let own = own.unwrap_or_else(|_| old.own.clone());
+
         let candidates = [
             Contents { ca: ca.clone(), own: own.clone() },
             Contents { ca, own: old.own.clone() },

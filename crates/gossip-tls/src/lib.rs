@@ -1,7 +1,8 @@
 //! TLS for clients and nodes.
 //!
-//! A certificate lists its holder's roles as URIs, such as `gossip:worker/search`. Node certificates also have the DNS name
-//! [`NODE`]. Clients verify that name instead of the address, so a cluster can move without new certificates.
+//! A certificate lists its holder's roles as URIs, such as `gossip:worker/search`.
+//! Node certificates also have the DNS name [`NODE`]. Clients verify that name instead of the address,
+//! so a cluster can move without new certificates.
 
 mod config;
 mod credentials;

@@ -50,8 +50,9 @@ pub(crate) fn explain(error: &Error) -> String {
     }
 }
 
-/// Checks only that a client has the key of the certificate it presents. [`crate::TlsConfig::verify_client`] checks the chain
-/// after the handshake, so that a client with an invalid certificate gets an explanation instead of a closed connection.
+/// Checks only that a client has the key of the certificate it presents.
+/// [`crate::TlsConfig::verify_client`] checks the chain after the handshake,
+/// so that a client with an invalid certificate gets an explanation instead of a closed connection.
 #[derive(Debug)]
 struct DeferredVerifier(WebPkiSupportedAlgorithms);
 

@@ -19,11 +19,12 @@ pub use usage::{Destination, Timeline, Usage, unix_ms};
 /// The attempts and failures of the item at a shard's cursor, and what a job worker has done with the shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardState {
-    /// Set while a worker runs the item. If the next holder finds it set, that worker died or lost its lease. It must stay the
-    /// first field.
+    /// Set while a worker runs the item. If the next holder finds it set, that worker died or lost its lease.
+    /// It must stay the first field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub running: Option<Running>,
-    /// How many workers died while they ran the item. It is always present, which tells this record from other workers' tokens.
+    /// How many workers died while they ran the item.
+    /// It is always present, which tells this record from other workers' tokens.
     pub crashes: u32,
     /// The last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,13 +91,14 @@ impl ShardState {
         ShardState::parse(token).unwrap_or_default()
     }
 
-    /// Whether a worker of version 0.2 writes this token when it starts an item. It is quick for the tokens of other runs.
+    /// Whether a worker of version 0.2 writes this token when it starts an item.
+    /// It is quick for the tokens of other runs.
     pub fn is_from_old_worker(token: &[u8]) -> bool {
         token.starts_with(br#"{"running":"#) && ShardState::parse(token).is_some_and(|state| state.usage.is_none())
     }
 
-    /// Whether a job worker has completed the shard, given that someone has. A worker of version 0.2 leaves its last record of a
-    /// running item.
+    /// Whether a job worker has completed the shard, given that someone has.
+    /// A worker of version 0.2 leaves its last record of a running item.
     pub fn confirms_completion(&self) -> bool {
         self.completed || (self.running.is_some() && self.usage.is_none())
     }

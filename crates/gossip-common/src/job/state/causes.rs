@@ -45,6 +45,7 @@ impl Causes {
             }
             None => ("parked".into(), shortened(reason, MAX_TEXT_BYTES)),
         };
+
         let mut key = (cause, message);
         if self.0.len() >= MAX_GROUPS && !self.0.contains_key(&key) {
             key.1 = "(various messages)".into();
@@ -57,11 +58,13 @@ impl Causes {
             names: BTreeMap::new(),
             example: None,
         });
+
         group.items += items.end.saturating_sub(items.start);
         group.failures += 1;
         if group.names.first_key_value().is_none_or(|(first, _)| items.start < *first) {
             group.example = failure.cloned();
         }
+
         let name = failure.map_or_else(|| item_numbers(items), |failure| shortened(&failure.item, MAX_TEXT_BYTES));
         group.names.insert(items.start, name);
         if group.names.len() > MAX_NAMES {

@@ -1,5 +1,5 @@
-//! Decides which items of a job's shard have run. Any client can checkpoint, split or complete a shard, so only the records of
-//! job workers count.
+//! Decides which items of a job's shard have run.
+//! Any client can checkpoint, split or complete a shard, so only the records of job workers count.
 
 use std::ops::Range;
 
