@@ -113,6 +113,12 @@ const COUNTS: [f64; 10] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 5
 
 /// Sets the help text of each metric.
 fn describe() {
+    describe_counters();
+    describe_histograms();
+    describe_gauges();
+}
+
+fn describe_counters() {
     for (name, help) in [
         ("gossip_operations_total", "Completed requests, by operation and outcome (OK or the error reason)."),
         ("gossip_peer_dropped_messages_total", "Raft messages dropped for a slow or unreachable peer."),
@@ -128,6 +134,9 @@ fn describe() {
     ] {
         describe_counter!(name, help);
     }
+}
+
+fn describe_histograms() {
     for (name, help) in [
         ("gossip_operation_seconds", "Request latency, including queueing."),
         ("gossip_store_write_seconds", "Latency of a disk write, including the sync."),
@@ -136,6 +145,9 @@ fn describe() {
     ] {
         describe_histogram!(name, help);
     }
+}
+
+fn describe_gauges() {
     for (name, help) in [
         ("gossip_ready", "1 while the node can serve."),
         ("gossip_raft_is_leader", "1 while the node is the leader."),

@@ -55,8 +55,8 @@ const SET_BACK: &str = "set-back";
 /// Error metadata: the data folder id of the node that rejects the caller.
 const LIFE: &str = "life";
 
-/// Metadata of the stream for entries and snapshots, and of the greeting of a node that accepts such a stream. Builds up
-/// to 0.3.0 allow one stream from each peer.
+/// Metadata of the stream for entries and snapshots, and of the greeting of a node that accepts such a stream.
+/// Builds up to 0.3.0 allow one stream from each peer.
 const DATA_LANE: &str = "gossip-data-lane";
 
 fn mark_data_lane(metadata: &mut MetadataMap) {
@@ -124,7 +124,8 @@ pub enum Refused {
     NoSuchHost(String),
     /// The peer rejected this node.
     By(ErrorDetail),
-    /// The peer's build is too old. The fields are the cluster level and the highest cluster level that the peer supports.
+    /// The peer's build is too old.
+    /// The fields are the cluster level and the highest cluster level that the peer supports.
     Behind(Level, u32),
 }
 

@@ -23,8 +23,8 @@ pub struct AuthArgs {
     /// Trust nodes and clients whose certificates this CA signed
     #[arg(long, env = "GOSSIP_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
-    /// With --tls-cert: also accept tokens (JWTs) signed by a key in this JSON Web Key Set, a file or an https:// URL. Reloaded
-    /// when it changes
+    /// With --tls-cert: also accept tokens (JWTs) signed by a key in this JSON Web Key Set, a file or an https:// URL.
+    /// Reloaded when it changes
     #[arg(long, env = "GOSSIP_TOKEN_KEYS", value_name = "FILE|URL")]
     pub token_keys: Option<PathBuf>,
     /// Trust only this CA (PEM) for the URL in --token-keys [default: the system's CAs]
@@ -39,8 +39,8 @@ pub struct AuthArgs {
     /// The issuer (`iss`) that tokens must name [default: any]
     #[arg(long, env = "GOSSIP_TOKEN_ISSUER", value_name = "NAME")]
     pub token_issuer: Option<String>,
-    /// Maps token subjects and certificate URIs, such as SPIFFE IDs, to roles. Each line has a subject and its roles, as in
-    /// `system:serviceaccount:search:crawler worker/search`. Reloaded when it changes
+    /// Maps token subjects and certificate URIs, such as SPIFFE IDs, to roles. Each line has a subject and its roles,
+    /// as in `system:serviceaccount:search:crawler worker/search`. Reloaded when it changes
     #[arg(long, env = "GOSSIP_GRANTS", value_name = "FILE")]
     pub grants: Option<PathBuf>,
     /// With --tls-cert: also accept plaintext callers, with full access
@@ -76,6 +76,7 @@ impl AuthArgs {
         ];
         let given = [("--tls-cert", &tls_cert), ("--tls-key", &tls_key), ("--tls-ca", &tls_ca)];
         let missing = given.iter().find(|(_, file)| file.is_none()).map(|(flag, _)| *flag);
+
         let tls = match (tls_cert, tls_key, tls_ca) {
             (None, None, None) => match need_tls.iter().find(|(_, is_given)| *is_given) {
                 Some((flag, _)) => {
@@ -101,6 +102,7 @@ impl AuthArgs {
                 return Err(Invalid::new(missing, "is missing: TLS requires --tls-cert, --tls-key and --tls-ca"));
             }
         };
+
         if insecure && tls.is_some() {
             return Err(Invalid::new("--insecure", "cannot be used with --tls-cert"));
         }

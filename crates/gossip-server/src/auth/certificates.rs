@@ -30,7 +30,8 @@ struct Entry {
 }
 
 impl ClientCertificates {
-    /// Registers a chain that `config` verified at `verified_at` or later. The receiver resolves when it is no longer valid.
+    /// Registers a chain that `config` verified at `verified_at` or later.
+    /// The receiver resolves when it is no longer valid.
     pub(super) fn register(
         &self,
         address: SocketAddr,
@@ -48,7 +49,8 @@ impl ClientCertificates {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Rechecks the certificates forever. Runs on the TLS thread, because a CA change costs a signature check per connection.
+    /// Rechecks the certificates forever.
+    /// Runs on the TLS thread, because a CA change costs a signature check per connection.
     pub(super) async fn watch(self, credentials: Credentials) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;

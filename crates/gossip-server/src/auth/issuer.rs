@@ -161,8 +161,8 @@ impl Issuer {
         KeySet::parse(&stored.document).map(Some)
     }
 
-    /// Requests a fetch, because a token matches none of `keys`. Returns `None` if those keys are newer than the token, which is
-    /// then invalid.
+    /// Requests a fetch, because a token matches none of `keys`.
+    /// Returns `None` if those keys are newer than the token, which is then invalid.
     pub(super) fn report_unmatched(&self, digest: [u8; 32], keys: &KeySet) -> Option<Undecided> {
         let mut state = self.lock();
         state.is_wanted = true;

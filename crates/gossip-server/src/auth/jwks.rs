@@ -124,7 +124,8 @@ fn rsa(entry: &Entry) -> Result<Material, String> {
     Ok(Material::Rsa { modulus, exponent: integer("e", &entry.e)? })
 }
 
-/// Decodes a big-endian number. Some issuers use padded standard base64, and Java adds a leading zero, which ring rejects.
+/// Decodes a big-endian number.
+/// Some issuers use padded standard base64, and Java adds a leading zero, which ring rejects.
 fn integer(field: &str, text: &Option<String>) -> Result<Vec<u8>, String> {
     let text = text.as_deref().ok_or_else(|| format!("it has no {field:?}"))?;
     let text = text.replace('+', "-").replace('/', "_").replace(['=', ' ', '\r', '\n'], "");

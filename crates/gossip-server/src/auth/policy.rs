@@ -20,8 +20,8 @@ const DEFAULT_AUDIENCE: &str = "gossip";
 /// The number of verified tokens to cache, so that a signature is not checked on every request.
 const CACHE_SIZE: usize = 10_000;
 
-/// Which tokens are valid, and which roles each subject has. Clones share this state. The default accepts no tokens and grants
-/// no roles.
+/// Which tokens are valid, and which roles each subject has. Clones share this state.
+/// The default accepts no tokens and grants no roles.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Policy(Option<Arc<Inner>>);
 
@@ -166,11 +166,13 @@ impl Policy {
                 token.len()
             )));
         }
+
         let digest = Sha256::digest(token).into();
         let mut cache = lock(&inner.cache);
         if let Some(cached) = cache.get(&digest).filter(|cached| cached.recheck(&keys).is_ok()) {
             return Some(Verdict::Valid(Arc::clone(cached)));
         }
+
         let verified = tokens::verify(token, &keys, &inner.audience)
             .and_then(|token| token.issued_by(inner.expected_issuer.as_deref()));
         Some(match (verified.map(Arc::new), self.keys()?) {

@@ -49,8 +49,8 @@ pub(super) fn start(credentials: &Credentials, policy: &Policy) -> std::io::Resu
     watch_source("grants", move || grants.reload_grants().map(split), Vec::new)
 }
 
-/// `reload` returns whether something changed and any error, or `None` if the source is not configured. `ignored` lists the
-/// source's unused entries.
+/// `reload` returns whether something changed and any error, or `None` if the source is not configured.
+/// `ignored` lists the source's unused entries.
 fn watch_source(
     source: &'static str,
     reload: impl Fn() -> Option<(bool, Option<Invalid>)> + Send + 'static,
@@ -58,6 +58,7 @@ fn watch_source(
 ) -> std::io::Result<()> {
     let log_ignored = move || ignored().iter().for_each(|entry| tracing::warn!("{entry}"));
     log_ignored();
+
     let run = async move {
         let mut throttle = LogThrottle::every(LOG_INTERVAL);
         while let Some((changed, error)) = reload() {
@@ -65,6 +66,7 @@ fn watch_source(
             if changed {
                 log_ignored();
             }
+
             match error {
                 Some(Invalid { field, problem }) if throttle.is_new(source, &problem) || changed => {
                     tracing::warn!(problem, "{field}: reload failed; the previous version stays in use");
@@ -76,6 +78,7 @@ fn watch_source(
                 }
                 None => throttle.forget(source),
             }
+
             thread::sleep(RELOAD_INTERVAL).await;
         }
     };
@@ -91,6 +94,7 @@ pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sende
         let config = credentials.config();
         if let Some(left) = time_left(&config) {
             metrics::gauge!("gossip_certificate_expires_seconds").set(left.as_secs_f64());
+
             // The chain may include an expired intermediate that verification does not need.
             let needs_check = left.is_zero() || !Arc::ptr_eq(&config, &last_valid);
             let problem = needs_check.then(|| config.verify_client(&config.own).err()).flatten();
@@ -105,11 +109,13 @@ pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sende
                 Some(_) => {}
                 None => last_valid = config,
             }
+
             if left < EXPIRY_WARNING && throttle.is_due("expiry") {
                 let days = left.as_secs() / DAY.as_secs();
                 tracing::warn!(days, "certificates expire soon: renew them with gossipctl certs");
             }
         }
+
         sleep(Duration::from_secs(1)).await;
     }
 }

@@ -1,4 +1,5 @@
-//! The authorization table: one row for each RPC. `docs/operate/security.md` has the same table, and a test compares the two.
+//! The authorization table: one row for each RPC.
+//! `docs/operate/security.md` has the same table, and a test compares the two.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

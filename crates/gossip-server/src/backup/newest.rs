@@ -2,8 +2,8 @@
 
 use super::{Head, UNKNOWN_CLUSTER, UNKNOWN_TERM};
 
-/// The index of the backup with the most committed entries. The result does not depend on the order of `heads`, except among
-/// backups with the same last entry.
+/// The index of the backup with the most committed entries.
+/// The result does not depend on the order of `heads`, except among backups with the same last entry.
 ///
 /// # Errors
 /// There is no backup, or they are from different clusters.

@@ -60,6 +60,7 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
         // This node has already replaced the founding member with the same name.
         return join(settings, found).await;
     }
+
     let founding = Founding::of(members, &settings.quotas);
     let others = members.nodes.clone();
     let identity = match found {
@@ -71,6 +72,7 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
                 Some(identity) => check_founder(settings, &founding, identity)?,
                 None => new_founder(settings, &founding, members),
             };
+
             match check_for_data_loss(settings, &identity, &others).await {
                 Err(problem) if joins => {
                     let id = &settings.id;
@@ -89,6 +91,7 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
             identity
         }
     };
+
     Ok(Bootstrap { identity, members: others, founding: Some(founding) })
 }
 
@@ -231,6 +234,7 @@ pub async fn contact_founders(
     let mut pause = FIRST_GREETING_RETRY;
     let mut throttle = LogThrottle::every(LOG_INTERVAL);
     let mut waiting = Instant::now();
+
     while !remaining.is_empty() {
         let mut unreached = Vec::new();
         for member in remaining {
@@ -259,6 +263,7 @@ pub async fn contact_founders(
             }
             unreached.push(member);
         }
+
         remaining = unreached;
         if !remaining.is_empty() {
             if waiting.elapsed() >= WARN_AFTER {
@@ -274,6 +279,7 @@ pub async fn contact_founders(
             pause = (pause * 2).min(MAX_GREETING_RETRY);
         }
     }
+
     local.fence_offset.set(offset);
     identity_file.set_met(offset)?;
     tracing::info!(target: LOG_TARGET, node = %identity.node, "connected to all founders");

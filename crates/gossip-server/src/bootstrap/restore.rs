@@ -17,7 +17,8 @@ use crate::system::exit::Exit;
 /// An earlier time means that the system clock was never set: 2025-01-01, in microseconds since 1970.
 const EARLIEST_TIME: u64 = 1_735_689_600_000_000;
 
-/// The index increment per step of `--times`. A cluster would need an hour at a million entries per second to use it up.
+/// The index increment per step of `--times`.
+/// A cluster would need an hour at a million entries per second to use it up.
 const STEP: u64 = 1 << 32;
 
 /// Creates a founding member's data folder from a backup. It can be repeated until the node has taken part in the new
@@ -29,6 +30,7 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     let Restore { files, data, id, peers, times } = args;
     check_node_name("--id", &id).map_err(|e| Exit::Config(e.to_string()))?;
     let (members, own) = founders(&id, &peers).map_err(|e| Exit::Config(e.to_string()))?;
+
     let not_empty = |node: &str| {
         Exit::Config(format!("data folder {} belongs to node {node}: a restore needs an empty one", data.display()))
     };
@@ -39,20 +41,24 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     {
         return Err(not_empty(&found.node));
     }
+
     let file = choose(&files).map_err(Exit::Config)?;
     let backup = Backup::read(file).map_err(Exit::Config)?;
     let summary = summary(&backup.head);
+
     let is_first = members.nodes.iter().all(|member| member.id >= own.id);
     // A restored cluster has no fence offset, so its own fences must exceed the original's sums.
     let highest_fence = backup.head.index.saturating_add(backup.head.fence_offset);
     let index = is_first.then(|| first_index(highest_fence, times, SystemTime::now())).transpose()?;
     let founding = Founding::after(&members, backup, index);
     let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
+
     check_room(&data, founding.record.data.len() as u64)?;
     // Before the first write, because an interrupted restore leaves files too.
     if let Some(warning) = ownership_warning(&data) {
         let _ = writeln!(std::io::stderr(), "gossip-worker: warning: {warning}");
     }
+
     let alone = members.nodes.len() == 1;
     let identity = Identity::restored(founding.cluster, id.clone(), own.id, founding.description, alone);
     let identity = match earlier {
@@ -62,11 +68,13 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
         Some(_) => clear(&data).map(|()| identity)?,
         None => identity,
     };
+
     let mut opened = Disk::open(&data, identity, Planted::NONE)?;
     if opened.recovered.hard_state.term > 0 {
         return Err(not_empty(&id));
     }
     opened.disk.found(&founding.record)?;
+
     if files.len() > 1 {
         print(&format!("{} is the newest backup", file.display()));
     }

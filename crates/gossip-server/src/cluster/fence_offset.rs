@@ -1,9 +1,9 @@
 //! The number that is added to a shard's fence for use outside the cluster.
 //!
-//! Fences and log indexes start near zero in every new cluster, but a database remembers the fences of earlier ones. So the
-//! founders agree on the current time in microseconds when they first reach each other, and tell it to every node that joins.
-//! No cluster appends a million entries per second, so a new cluster's offset exceeds every sum of an earlier one. The state
-//! machine does not know the offset.
+//! Fences and log indexes start near zero in every new cluster, but a database remembers the fences of earlier ones.
+//! So the founders agree on the current time in microseconds when they first reach each other,
+//! and tell it to every node that joins. No cluster appends a million entries per second,
+//! so a new cluster's offset exceeds every sum of an earlier one. The state machine does not know the offset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,8 +11,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use gossip_core::level::Level;
 
-/// The offset as this node knows it: a copy of the one in its identity file. A founder's proposal is replaced by the agreed
-/// value before the founder takes part in the cluster.
+/// The offset as this node knows it: a copy of the one in its identity file.
+/// A founder's proposal is replaced by the agreed value before the founder takes part in the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct FenceOffset(Arc<AtomicU64>);
 
@@ -41,8 +41,8 @@ pub(crate) fn propose(raise_to: Level) -> u64 {
     if raise_to < Level::QUOTAS_AND_POOLS { 0 } else { u64::try_from(micros).unwrap_or(0) }
 }
 
-/// Combines two proposals. The result is the same in any order, and if either is already a result. The highest wins, so one
-/// correct clock is enough. An older build proposes 0, and then no node may use an offset.
+/// Combines two proposals. The result is the same in any order, and if either is already a result.
+/// The highest wins, so one correct clock is enough. An older build proposes 0, and then no node may use an offset.
 pub(crate) fn agree(one: u64, other: u64) -> u64 {
     if one.min(other) == 0 { 0 } else { one.max(other) }
 }

@@ -90,7 +90,8 @@ fn quota_flags(quotas: &Quotas) -> [String; 2] {
     [format!("--shards-per-tenant {shards_per_tenant}"), format!("--runs-per-tenant {runs_per_tenant}")]
 }
 
-/// The quota flags that have no effect, because the cluster was created with different values, recorded in `description`.
+/// The quota flags that have no effect,
+/// because the cluster was created with different values, recorded in `description`.
 pub fn ignored_quota_flags(quotas: &Quotas, description: &str) -> Vec<String> {
     let flags = quota_flags(quotas).into_iter().zip(quota_flags(&Quotas::default()));
     let differs = |flag: &str| !format!("{description} ").contains(&format!("{flag} "));

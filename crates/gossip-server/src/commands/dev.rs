@@ -23,6 +23,7 @@ pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>) -> 
         .or_else(|_| bind(SocketAddr::new(http_listen.ip(), 0)))
         .map_err(|e| cannot_listen("--http-listen", http_listen, &e))?;
     drop(reservation);
+
     let temporary;
     let (folder, lifetime) = match data {
         Some(folder) => (folder, ""),
@@ -33,11 +34,13 @@ pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>) -> 
         }
     };
     let data = format!("{}{lifetime}", folder.display());
+
     // Bypass clap, because the environment may contain settings for a real node.
     let flags = NodeArgs::alone("dev", listen, folder);
     let mut settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
     settings.http = Some(HttpListen::Socket(Arc::new(http_socket)));
     telemetry::start_logs("warn", LogFormat::Text).map_err(|e| Exit::Config(e.to_string()))?;
+
     let mut greet = |serving| {
         let text = welcome(serving, reachable(http_address), &data);
         // A closed or blocked stdout must not stop the node.

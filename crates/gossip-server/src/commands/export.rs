@@ -18,8 +18,9 @@ use crate::bootstrap::restore::ownership_warning;
 use crate::cluster::founding::Founding;
 use crate::system::exit::Exit;
 
-/// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
-/// lost. Lost entries are an error only if `is_strict`.
+/// Writes a backup from a stopped node's folder.
+/// If the folder is damaged, saves the newest consistent state and reports what is lost.
+/// Lost entries are an error only if `is_strict`.
 ///
 /// # Errors
 /// The folder is in use or has no intact snapshot, or the backup cannot be written. With [`Exit::Incomplete`], the
@@ -27,6 +28,7 @@ use crate::system::exit::Exit;
 pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     let is_stdout = file == Path::new("-");
     if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;
+
     let count_files = || std::fs::read_dir(data).map_or(0, Iterator::count);
     let files_before = count_files();
     let salvaged = salvage_with(data, Founding::initial_state);
@@ -36,6 +38,7 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     {
         warn(&warning);
     }
+
     let Salvaged { identity, recovered, mut damage, mut loss, is_term_known } = salvaged?;
     let group = match replay(recovered) {
         Ok(group) => group,
@@ -49,6 +52,7 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
             group
         }
     };
+
     let cluster = identity.as_ref().map_or(UNKNOWN_CLUSTER, |identity| &identity.cluster);
     let fence_offset = identity.as_ref().map_or(0, |identity| identity.fence_offset);
     let mut backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.with_fence_offset(fence_offset).encode();
@@ -56,6 +60,7 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
         backup.head.term = UNKNOWN_TERM;
     }
     damage.iter().for_each(|line| warn(line));
+
     let summary = summary(&backup.head);
     let sealed = backup.seal();
     let write =
@@ -68,6 +73,7 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
         // The work is done, even if stdout is closed.
         let _ = writeln!(io::stdout(), "{}: {summary}", file.display());
     }
+
     if !loss.is_none() {
         if is_strict {
             return Err(Exit::Incomplete(describe(loss)));

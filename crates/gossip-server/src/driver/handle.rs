@@ -131,23 +131,26 @@ impl Handle {
         let _ = self.events.send(event);
     }
 
+    /// Sends an admitted request to the consensus task, and waits for the response and the lane's turn to send it.
     async fn request<T>(
         &self,
         lane: Lane,
         room: Option<Permit>,
-        make: impl FnOnce(Token, Reply<T>, Permit) -> Event,
+        make_event: impl FnOnce(Token, Reply<T>, Permit) -> Event,
     ) -> Result<T, Failure> {
         lane.make_current();
         let Some(room) = room else {
             self.error_turn(lane).await;
             return Err(Failure::Refused(Refusal::Overloaded { retry_after: RETRY_AFTER }, None));
         };
+
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
         let (reply, answer) = oneshot::channel();
         let mut cancel = CancelOnDrop { handle: self, token, answered: false };
-        self.send(make(token, reply, room));
+        self.send(make_event(token, reply, room));
         let answer = answer.await;
         cancel.answered = true;
+
         // A closed channel means that the node is stopping, and the outcome is unknown.
         let answer = answer.unwrap_or(Err(Failure::Refused(Refusal::LeadershipLost, None)));
         self.turns.wait(lane, answer.is_err()).await;
@@ -204,7 +207,8 @@ impl Handle {
         answer.await.ok()
     }
 
-    /// Copies the state once this node has applied entry `index`. `None` if consensus has stopped, or a later call replaced this one.
+    /// Copies the state once this node has applied entry `index`.
+    /// `None` if consensus has stopped, or a later call replaced this one.
     pub async fn digest_input(&self, index: u64) -> Option<DigestInput> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Digest(index, reply));
@@ -252,8 +256,8 @@ impl Handle {
         answer.await.ok().flatten()
     }
 
-    /// Calls `read` on this node's state machine. Consensus is blocked meanwhile, so `read` must be quick. Returns `None` if
-    /// consensus has stopped.
+    /// Calls `read` on this node's state machine. Consensus is blocked meanwhile, so `read` must be quick.
+    /// Returns `None` if consensus has stopped.
     pub async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&State) -> T + Send + 'static) -> Option<T> {
         let (reply, result) = oneshot::channel();
         self.send(Event::Inspect(Inspector(Box::new(move |state| drop(reply.send(read(state)))))));

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use gossip_core::coordination::{Command, Op, TenantId};
 
-/// One tenant's requests of one kind. Each lane gets its own share of a node's limits and of its time, so a flood delays
-/// only its own lane. The lanes of lease holders sort first.
+/// One tenant's requests of one kind. Each lane gets its own share of a node's limits and of its time,
+/// so a flood delays only its own lane. The lanes of lease holders sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lane(Kind, u64);
 
@@ -50,7 +50,8 @@ impl Lane {
         Lane::new(Kind::Read, tenant)
     }
 
-    /// The lane of a request that this node has not decoded. Each RPC has its own, which keeps renewals apart from claims.
+    /// The lane of a request that this node has not decoded.
+    /// Each RPC has its own, which keeps renewals apart from claims.
     pub(crate) fn of_rpc(tenant: &str, path: &str) -> Self {
         Lane::new(Kind::Undecoded, (tenant, path))
     }

@@ -28,11 +28,13 @@ impl LeaderLog {
         if previous == current {
             return;
         }
+
         let name = |id: NodeId| {
             let member = group.members().nodes.iter().find(|member| member.id == id);
             member.map_or_else(|| format!("node {id}"), |member| member.name.clone())
         };
         let cause = group.change_cause();
+
         match previous {
             Some((lost, _)) if lost == status.id && group.is_removed() => {
                 tracing::warn!("no longer the leader: this node was removed");
@@ -44,6 +46,7 @@ impl LeaderLog {
             Some((lost, _)) if current.is_none() => tracing::warn!("lost the leader {}: {cause}", name(lost)),
             _ => {}
         }
+
         match status.leader {
             Some(leader) if leader == status.id => {
                 tracing::info!(cause = cause.name(), "leads in term {term}");

@@ -1,7 +1,8 @@
 //! Divides a limit among lanes.
 //!
-//! A lane may use the limit, minus four fifths of what the other lanes use. So a lane alone gets all of it, a second one
-//! gets a fifth at once, and busy lanes converge to equal shares. Together they stay below five fourths of the limit.
+//! A lane may use the limit, minus four fifths of what the other lanes use. So a lane alone gets all of it,
+//! a second one gets a fifth at once, and busy lanes converge to equal shares.
+//! Together they stay below five fourths of the limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,8 +29,8 @@ struct State {
 }
 
 impl State {
-    /// Updates the total, and forgets idle lanes. A lane counts only up to the limit, so that it cannot lock out the others
-    /// by exceeding it.
+    /// Updates the total, and forgets idle lanes.
+    /// A lane counts only up to the limit, so that it cannot lock out the others by exceeding it.
     fn count(&mut self, limit: u64) {
         if let Some(left) = self.requests_until_count.checked_sub(1) {
             self.requests_until_count = left;

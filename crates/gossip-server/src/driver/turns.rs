@@ -1,8 +1,9 @@
 //! Divides the node's threads among lanes.
 //!
-//! Most of a request's cost is in receiving it and in sending its response, whether or not it is admitted. The runtime runs
-//! tasks in order of arrival, so each step of a renewal would wait for thousands of a flood's requests. Responses are
-//! therefore sent in rounds, a few for each lane. A caller sends its next request after a response, so this paces the flood too.
+//! Most of a request's cost is in receiving it and in sending its response, whether or not it is admitted.
+//! The runtime runs tasks in order of arrival, so each step of a renewal would wait for thousands
+//! of a flood's requests. Responses are therefore sent in rounds, a few for each lane.
+//! A caller sends its next request after a response, so this paces the flood too.
 //! A round starts as soon as the runtime has run its other tasks: the node never idles while a response waits.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +13,8 @@ use tokio::sync::oneshot;
 
 use super::lane::Lane;
 
-/// The successful responses of one lane in one round. They are enough to share the cost of a system call and a Raft message.
+/// The successful responses of one lane in one round.
+/// They are enough to share the cost of a system call and a Raft message.
 const ROUND: usize = 128;
 
 /// An error counts as this many successful responses, because it did no useful work.

@@ -47,7 +47,7 @@ fn too_large(message: &str) -> Option<Rejection> {
 mod tests {
     use gossip_proto::errors::ErrorDetail;
 
-    use super::super::surprise;
+    use super::super::unexpected_response;
     use super::*;
 
     fn explained(status: Status) -> ErrorDetail {
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn other_errors_pass_through() {
         assert!(decoding_error(&rejected(Rejection::CursorOutOfRange)).is_none());
-        let detail = explained(surprise(&"an answer to something else"));
+        let detail = explained(unexpected_response(&"an answer to something else"));
         assert_eq!((detail.code, detail.definite), (Code::Internal, false), "it may have taken effect");
         assert!(decoding_error(&Status::unimplemented("")).is_none());
     }

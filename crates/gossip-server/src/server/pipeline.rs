@@ -32,16 +32,20 @@ impl PipelineService for Shards {
         &self,
         request: Request<Streaming<PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        let ((auth, calls), shards) = (split_request(request), self.clone());
+        let (auth, calls) = split_request(request);
+        let shards = self.clone();
         let (out, answers) = unbounded_channel();
+
         // A separate task, so that responses count against the memory budget even if the client does not read them.
         tokio::spawn(async move {
             let shards = &shards;
             let auth = &auth;
             let out = &out;
+
             let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
             let calls = calls.then(|call| async { (call, Arc::clone(&permits).acquire_owned().await) });
             let end = pin!(tokio::time::sleep(LIFETIME));
+
             let served = calls.take_until(end).for_each_concurrent(None, |(call, permit)| {
                 Lane::scope(async move {
                     let answer = match call {
@@ -53,16 +57,19 @@ impl PipelineService for Shards {
                         }
                         Err(unreadable) => Err(unreadable),
                     };
+
                     let room = shards.0.core.answer(answer.as_ref().map_or(0, Message::encoded_len));
                     // The client may have disconnected.
                     let _ = out.send((answer, room, permit));
                 })
             });
+
             tokio::select! {
                 () = served => {}
                 () = out.closed() => {}
             }
         });
+
         Ok(Response::new(UnboundedReceiverStream::new(answers).map(|(answer, ..)| answer).boxed()))
     }
 }

@@ -8,7 +8,7 @@ use gossip_proto::v1::pool_service_server::PoolService;
 use tonic::Request;
 
 use super::convert::{self, lease, wire_grant};
-use super::{Reply, ServiceState, Target, read_response, split_request, surprise, surprised_view};
+use super::{Reply, ServiceState, Target, read_response, split_request, unexpected_response};
 
 /// Implements `PoolService` and `LockService`.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ impl Pools {
     async fn change(&self, target: Target<'_>, op: Result<Op, Invalid>) -> Reply<v1::PoolResponse> {
         match self.0.mutate(target, 0, op).await? {
             (Answer::Done | Answer::Run(_), write) => Ok(self.0.mutation_response(v1::PoolResponse { write })),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 }
@@ -96,7 +96,7 @@ impl PoolService for Pools {
         let info = convert::read_info(&read, request.consistency);
         match read.view {
             View::Pool(pool) => Ok(read_response(&read.room, wire_pool(pool, info))),
-            other => Err(surprised_view(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 }
@@ -113,7 +113,7 @@ impl LockService for Pools {
             (Answer::Granted(grant), write) => {
                 Ok(self.0.mutation_response(wire_grant(grant, write, &self.0.fence_offset)))
             }
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 }

@@ -6,7 +6,7 @@ use gossip_proto::v1;
 use gossip_proto::v1::quota_service_server::QuotaService;
 use tonic::Request;
 
-use super::{Freshness, Reply, ServiceState, Target, convert, read_response, split_request, surprise, surprised_view};
+use super::{Freshness, Reply, ServiceState, Target, convert, read_response, split_request, unexpected_response};
 use crate::auth::AuthContext;
 
 /// Stands for the tenant or the run in a request that has none.
@@ -25,7 +25,7 @@ impl Quotas {
     ) -> Reply<v1::QuotasResponse> {
         let read = self.0.read(caller, fresh, query).await?;
         let info = convert::read_info(&read, fresh.consistency);
-        let View::Quotas(view) = read.view else { return Err(surprised_view(&read.view)) };
+        let View::Quotas(view) = read.view else { return Err(unexpected_response(&read.view)) };
         let amounts = |Amounts { bytes, shards, runs }| Some(v1::Amounts { bytes, shards, runs });
         let tenant = |(tenant, used, quota): &(TenantId, Amounts, Amounts)| v1::TenantQuota {
             tenant: tenant.to_string(),
@@ -71,7 +71,7 @@ impl QuotaService for Quotas {
         let target = Target { auth: &auth, tenant, run: NO_NAME, op_id: &request.op_id };
         match self.0.mutate(target, 0, Ok(Op::SetQuotas(change))).await? {
             (Answer::Done, write) => Ok(self.0.mutation_response(v1::SetQuotasResponse { write })),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::memory::{Reserved, SMALL};
 struct Reservation(#[expect(dead_code, reason = "released when dropped")] Arc<Reserved>);
 
 /// Wraps a message. If it is large, `room` reserves memory for its encoded size.
-pub(super) fn leave<M: prost::Message>(message: M, room: impl FnOnce(usize) -> Reserved) -> Response<M> {
+pub(super) fn with_reservation<M: prost::Message>(message: M, room: impl FnOnce(usize) -> Reserved) -> Response<M> {
     let size = message.encoded_len();
     let mut response = Response::new(message);
     if size > SMALL {
@@ -86,9 +86,11 @@ mod tests {
     #[tokio::test]
     async fn a_response_is_charged_until_its_last_byte_is_dropped() {
         let budget = MemoryBudget::new(1 << 20);
-        let small = leave(v1::AddNodeResponse { node_id: 1 }, |bytes| budget.take(bytes));
+        let small = with_reservation(v1::AddNodeResponse { node_id: 1 }, |bytes| budget.take(bytes));
         assert_eq!((small.extensions().len(), budget.used()), (0, 0));
-        let large = leave(v1::StatusResponse { build: "x".repeat(100_000), ..Default::default() }, |b| budget.take(b));
+        let large = with_reservation(v1::StatusResponse { build: "x".repeat(100_000), ..Default::default() }, |b| {
+            budget.take(b)
+        });
         assert!(budget.used() >= 100_000);
         let encoded = Bytes::from(vec![0; 100_000]);
         let body = Body::new(http_body_util::Full::new(encoded.clone()));

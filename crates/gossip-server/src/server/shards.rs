@@ -7,7 +7,7 @@ use gossip_proto::v1::shard_service_server::ShardService;
 use tonic::Request;
 
 use super::convert::{self, wire_shard};
-use super::{Reply, ServiceState, Target, read_response, split_request, surprise, surprised_view};
+use super::{Reply, ServiceState, Target, read_response, split_request, unexpected_response};
 
 /// Implements `ShardService`.
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ impl ShardService for Shards {
             (Answer::Unparked { fence }, write) => {
                 Ok(self.0.mutation_response(v1::UnparkResponse { fence: fence.0, write }))
             }
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -66,7 +66,7 @@ impl ShardService for Shards {
         let op = ShardId::parse("shard", &request.shard).map(|shard| Op::Skip { shard });
         match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Skipped, write) => Ok(self.0.mutation_response(v1::SkipShardResponse { write })),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -94,7 +94,7 @@ impl ShardService for Shards {
             View::Shard(shard) => {
                 Ok(read_response(&read.room, v1::GetShardResponse { shard: Some(wire_shard(shard)), read: Some(info) }))
             }
-            other => Err(surprised_view(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -119,7 +119,7 @@ impl ShardService for Shards {
                 let fence_offset = self.0.fence_offset.get();
                 Ok(read_response(&read.room, v1::ListShardsResponse { shards, next, read: Some(info), fence_offset }))
             }
-            other => Err(surprised_view(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 }

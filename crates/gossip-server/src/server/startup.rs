@@ -1,7 +1,7 @@
 //! Serves requests while the node loads its data folder, and passes them to the real services afterwards.
 //!
-//! A small state loads in milliseconds, so early requests just wait. If loading takes longer, the node responds to status
-//! and health checks, and directs other callers to another node.
+//! A small state loads in milliseconds, so early requests just wait. If loading takes longer,
+//! the node responds to status and health checks, and directs other callers to another node.
 
 use std::convert::Infallible;
 use std::sync::Arc;

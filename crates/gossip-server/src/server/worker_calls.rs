@@ -5,7 +5,7 @@ use gossip_proto::v1;
 use tonic::Status;
 
 use super::convert::{cursor, lease, wire_checkpoint, wire_child, wire_grant};
-use super::{ServiceState, Target, surprise};
+use super::{ServiceState, Target, unexpected_response};
 use crate::auth::AuthContext;
 
 impl ServiceState {
@@ -21,9 +21,10 @@ impl ServiceState {
                 lease_ms: request.lease_ms,
             })
         };
+
         match self.mutate(target!(auth, request), request.wait_ms, op()).await? {
             (Answer::Granted(grant), write) => Ok(wire_grant(grant, write, &self.fence_offset)),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -36,7 +37,7 @@ impl ServiceState {
         let op = worker.map(|worker| Op::Claim { worker, lease_ms: request.lease_ms });
         match self.mutate(target!(auth, request), request.wait_ms, op).await? {
             (Answer::Granted(grant), write) => Ok(wire_grant(grant, write, &self.fence_offset)),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -50,7 +51,7 @@ impl ServiceState {
             (Answer::Renewed { granted, deadline }, write) => {
                 Ok(v1::RenewResponse { granted_ms: granted.0, deadline_ms: deadline.0, write })
             }
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -64,7 +65,7 @@ impl ServiceState {
             lease(request.lease, &self.fence_offset).and_then(|lease| Ok(Op::Checkpoint { lease, cursor: moved? }));
         match self.mutate(target!(auth, request), 0, op).await? {
             (Answer::Checkpointed { cursor }, write) => Ok(wire_checkpoint(cursor, write, &self.fence_offset)),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -76,7 +77,7 @@ impl ServiceState {
         let op = lease(request.lease, &self.fence_offset).map(|lease| Op::Release { lease });
         match self.mutate(target!(auth, request), 0, op).await? {
             (Answer::Released, write) => Ok(v1::ReleaseResponse { write }),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -89,7 +90,7 @@ impl ServiceState {
         let op = lease(request.lease, &self.fence_offset).map(|lease| Op::Complete { lease, cursor });
         match self.mutate(target!(auth, request), 0, op).await? {
             (Answer::Completed, write) => Ok(v1::CompleteResponse { write }),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -98,7 +99,7 @@ impl ServiceState {
         let op = lease(request.lease, &self.fence_offset).map(|lease| Op::Park { lease, reason });
         match self.mutate(target!(auth, request), 0, op).await? {
             (Answer::Parked, write) => Ok(v1::ParkResponse { write }),
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -113,7 +114,7 @@ impl ServiceState {
             (Answer::Replaced { children }, write) => {
                 Ok(v1::SplitReplaceResponse { children: children.into_iter().map(wire_child).collect(), write })
             }
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 
@@ -128,7 +129,7 @@ impl ServiceState {
             (Answer::Split { residual }, write) => {
                 Ok(v1::SplitResidualResponse { residual: Some(wire_child(residual)), write })
             }
-            other => Err(surprise(&other)),
+            other => Err(unexpected_response(&other)),
         }
     }
 }

@@ -65,6 +65,7 @@ impl ClusterView {
     pub(super) async fn read(node: &Node, name: &str, auth: &Auth) -> Option<Self> {
         let StatusPage { status, members, quarantined, .. } = node.core.status().await?;
         let gossip = node.gossip.members();
+
         let row = |member: Member| {
             let view = gossip.get(&member.id);
             let health = view.map(|view| view.state.status);
@@ -80,11 +81,13 @@ impl ClusterView {
                 warnings: condition::warnings(|key| view?.facts.get(key)),
             }
         };
+
         let mut members: Vec<MemberRow> = members.nodes.into_iter().map(row).collect();
         let newest = members.iter().filter_map(|row| row.applied).max().unwrap_or(0);
         for row in &mut members {
             row.lag = row.applied.map(|applied| newest - applied);
         }
+
         let store_bytes = (node.store_bytes)();
         Some(ClusterView {
             name: name.into(),

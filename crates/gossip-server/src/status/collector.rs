@@ -140,10 +140,12 @@ impl Collector {
         if let Some(all) = self.all.as_ref().filter(|all| all.is_current()) {
             return Some(Arc::clone(&all.value));
         }
+
         let core = self.node.get()?.core.clone();
         let status = core.status().await?.status;
         // The first wait for consensus is not counted: it can be long, and costs no CPU time.
         let started = Instant::now();
+
         let mut reports = Vec::new();
         let mut rates = BTreeMap::new();
         let mut from = None;
@@ -163,14 +165,17 @@ impl Collector {
                 }
                 reports.push(Arc::new(report));
             }
+
             from = batch.next;
             if from.is_none() {
                 break;
             }
         }
+
         self.rates = rates;
         let ended = reports.iter().filter(|report| report.status.is_terminal());
         self.ended = Arc::new(ended.map(|run| ((run.tenant.clone(), run.name.clone()), Arc::clone(run))).collect());
+
         reports.sort_by_key(|report| report.display_order());
         let all = AllRuns::from(reports);
         self.all = Some(Cached::new(Arc::clone(&all), started));

@@ -69,6 +69,7 @@ impl RunDetail {
     pub(super) fn new(run: &FrozenRun, now: Stamp) -> Self {
         let report = RunReport::new(run, now);
         let job = report.job.as_ref();
+
         let mut parked = Smallest::default();
         let mut stuck = Smallest::default();
         let mut expired = Smallest::default();
@@ -90,6 +91,7 @@ impl RunDetail {
                 _ => {}
             }
         }
+
         RunDetail {
             metadata: job.map_or_else(|| run.summary.metadata.clone(), |job| job.metadata.clone().into_bytes()),
             cells: match job {

@@ -16,8 +16,8 @@ const MIN_WINDOW: Duration = Duration::from_secs(1);
 pub(super) struct RateWindow(VecDeque<(Instant, u64)>);
 
 impl RateWindow {
-    /// Records that `done` units are complete, and returns the units per second. `is_leased` indicates whether any worker
-    /// is making progress on the run.
+    /// Records that `done` units are complete, and returns the units per second.
+    /// `is_leased` indicates whether any worker is making progress on the run.
     pub(super) fn observe(&mut self, now: Instant, done: u64, is_leased: bool) -> Option<f64> {
         // Idle time must not lower the next estimate. A lower count means that the run was deleted and created again.
         if self.0.back().is_some_and(|&(_, last)| done < last || (done == last && !is_leased)) {

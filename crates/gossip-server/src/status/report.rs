@@ -88,8 +88,10 @@ impl RunReport {
                 failing += u64::from(run.summary.pool && (phase == Phase::Stuck || !is_member));
             }
         }
+
         let job = Job::decode(&run.summary.metadata).ok().flatten();
         let (progress, timeline) = job.as_ref().map_or((shards, Timeline::default()), |job| count_items(job, run, now));
+
         RunReport {
             tenant: run.tenant.clone(),
             name: run.summary.run.clone(),
@@ -158,8 +160,9 @@ impl RunReport {
         .flatten()
     }
 
-    /// The key for a stable sort of runs that are ordered by name: runs with workers first, then other unfinished runs, and then
-    /// ended runs from newest to oldest. Unfinished runs with problems come before those without.
+    /// The key for a stable sort of runs that are ordered by name: runs with workers first,
+    /// then other unfinished runs, and then ended runs from newest to oldest.
+    /// Unfinished runs with problems come before those without.
     pub(super) fn display_order(&self) -> impl Ord + use<> {
         let ended_at = self.status.is_terminal().then_some(Reverse(self.changed_at));
         // A worker briefly holds no lease between two shards.

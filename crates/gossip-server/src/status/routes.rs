@@ -88,6 +88,7 @@ impl Site {
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported");
         }
+
         let path = request.uri.path();
         match path {
             "/live" => return text(StatusCode::OK, "live"),
@@ -99,10 +100,12 @@ impl Site {
             }
             _ => {}
         }
+
         // A web site can point its own DNS name at 127.0.0.1, and then read this page through a visitor's browser.
         if self.is_loopback && client.is_plaintext && !has_local_host(request) {
             return text(StatusCode::FORBIDDEN, "the Host header must be localhost or a loopback address");
         }
+
         if path == "/metrics" {
             return match client.caller.authorize_http(&request.headers, HttpTarget::Metrics) {
                 Ok(_) => response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", self.metrics.render()),
@@ -112,6 +115,7 @@ impl Site {
                 }
             };
         }
+
         let layout = Layout::new(&request.uri);
         let page = timeout(PAGE_TIMEOUT, self.page(client, request, &layout)).await;
         let (code, body) = match page.unwrap_or_else(|_| Err(HttpError::unavailable(BUSY))) {

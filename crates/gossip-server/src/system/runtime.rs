@@ -10,8 +10,8 @@ use tokio::runtime::{Builder, Runtime};
 /// interrupting its queue, and replicates in batches that are too small.
 const TASKS_BETWEEN_POLLS: u32 = 1_024;
 
-/// The number of threads for this machine. Handing a request to another thread has a cost, and storage and snapshots need
-/// cores too. Consensus is a single task, which limits the use of more threads.
+/// The number of threads for this machine. Handing a request to another thread has a cost,
+/// and storage and snapshots need cores too. Consensus is a single task, which limits the use of more threads.
 pub(crate) fn default_threads() -> usize {
     (std::thread::available_parallelism().map_or(1, NonZeroUsize::get) / 4).clamp(1, 4)
 }

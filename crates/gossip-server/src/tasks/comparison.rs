@@ -59,6 +59,7 @@ pub(crate) async fn run(core: Handle, gossip: GossipView, identity_file: Arc<Ide
     }
     gossip.announce(DIGEST, String::new());
     counter!("gossip_state_digests_total").increment(0);
+
     let member_list = core.members();
     let now = Instant::now();
     let mut comparison = Comparison {
@@ -73,6 +74,7 @@ pub(crate) async fn run(core: Handle, gossip: GossipView, identity_file: Arc<Ide
         disputed_since: None,
         quarantined: None,
     };
+
     while member_list.has_changed().is_ok() {
         let members = member_list.borrow().nodes.clone();
         let views = comparison.gossip.members();
@@ -82,6 +84,7 @@ pub(crate) async fn run(core: Handle, gossip: GossipView, identity_file: Arc<Ide
         if comparison.is_quarantined() != was_quarantined {
             comparison.store_verdict().await;
         }
+
         match comparison.core.compared_state().await {
             Some(state) => comparison.hash(state).await,
             None => comparison.start_if_due(&members, &views, interval),

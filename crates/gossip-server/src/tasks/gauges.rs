@@ -37,10 +37,12 @@ fn set(page: &StatusPage) {
     gauge!("gossip_raft_log_entries").set(status.log_entries as f64);
     gauge!("gossip_raft_log_bytes").set(status.log_bytes as f64);
     gauge!("gossip_raft_snapshot_index").set(status.snapshot as f64);
+
     gauge!("gossip_runs").set(totals.runs as f64);
     gauge!("gossip_state_bytes").set(totals.bytes as f64);
     gauge!("gossip_state_quota_bytes").set(totals.byte_quota.map_or(f64::INFINITY, |bytes| bytes as f64));
     gauge!("gossip_tenant_quota_ratio").set(totals.fullest_tenant as f64 / 1_000.0);
+
     let ratios = [
         ("cluster_bytes", totals.byte_quota.map_or(0.0, |quota| totals.bytes as f64 / quota as f64)),
         ("bytes_per_tenant", totals.fullest_tenant as f64 / 1_000.0),
@@ -50,9 +52,11 @@ fn set(page: &StatusPage) {
     for (quota, ratio) in ratios {
         gauge!("gossip_quota_ratio", "quota" => quota).set(ratio);
     }
+
     gauge!("gossip_unowned_items").set(totals.unowned_items as f64);
     gauge!("gossip_leases").set(totals.leases as f64);
     gauge!("gossip_op_log_entries").set(totals.op_log_entries as f64);
+
     let counts = totals.by_status;
     let by_status = [
         ("active", counts.active),

@@ -15,7 +15,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// After this long without a leader, a node suspects that addresses have changed.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The addresses from the flags that may differ from the ones in the log. `moved` indicates whether `--peers` has changed.
+/// The addresses from the flags that may differ from the ones in the log.
+/// `moved` indicates whether `--peers` has changed.
 pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addresses {
     let own = (settings.advertised || moved).then_some(&settings.address[..]);
     Addresses::new(&settings.detours, own, if moved { founders } else { &[] })
@@ -30,26 +31,23 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last_leader = Instant::now();
     let mut checked = None::<Instant>;
+
     loop {
         ticker.tick().await;
         let Some(page) = core.status().await else { return };
+
         let seeds = &settings.cluster.seeds;
         if page.status.leader.is_some() && (seeds.is_empty() || reaches_leader(&page, &local, &addresses).await) {
             last_leader = Instant::now();
         }
         let leads = page.status.role == Role::Leader;
         let is_leaderless = last_leader.elapsed() >= LEADERLESS_TIMEOUT;
+
         if is_leaderless && !seeds.is_empty() {
-            let known = page.members.nodes.iter().find(|member| member.id == local.id);
-            let is_there = match known {
-                Some(member) => node_id_at(&member.address, &local).await == Ok(local.id),
-                None => false,
-            };
-            if !is_there && addresses.own().is_none() {
-                addresses.declare(&settings.address);
-            }
+            advertise_if_moved(&page, &settings, &local, &addresses).await;
             find(seeds, &local, &addresses).await;
         }
+
         // No peer verifies the leader's address. A node without a leader may have advertised a wrong address.
         if (leads || is_leaderless)
             && let Some(own) = addresses.own().filter(|own| addresses.advertised_by(local.id).as_ref() != Some(own))
@@ -58,35 +56,52 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
             checked = Some(Instant::now());
             check_own(&own, &local, &addresses).await;
         }
-        if !leads {
-            continue;
+
+        if leads {
+            record_next_move(&page, &core, &addresses).await;
         }
-        let moved = page.members.nodes.iter().find_map(|member| {
-            let address = addresses.advertised_by(member.id).filter(|address| **address != member.address)?;
-            Some((member, address))
-        });
-        if let Some((member, address)) = moved {
-            let change = Change::MoveNode { node: member.id, address: address.to_string() };
-            match core.change(change).await {
-                Ok(_) => {
-                    tracing::info!(
-                        target: LOG_TARGET,
-                        node = member.name,
-                        %address,
-                        before = member.address,
-                        "recorded a node's new address"
-                    )
-                }
-                // Another change is in progress, or leadership was lost.
-                Err(failure) => {
-                    tracing::debug!(
-                        target: LOG_TARGET,
-                        node = member.name,
-                        %failure,
-                        "cannot record a node's new address yet"
-                    )
-                }
-            }
+    }
+}
+
+/// Starts to advertise this node's configured address, unless the node responds at its recorded one.
+async fn advertise_if_moved(page: &StatusPage, settings: &Settings, local: &Local, addresses: &Addresses) {
+    let known = page.members.nodes.iter().find(|member| member.id == local.id);
+    let is_there = match known {
+        Some(member) => node_id_at(&member.address, local).await == Ok(local.id),
+        None => false,
+    };
+    if !is_there && addresses.own().is_none() {
+        addresses.declare(&settings.address);
+    }
+}
+
+/// Records the address of the first member that advertises a new one.
+async fn record_next_move(page: &StatusPage, core: &Handle, addresses: &Addresses) {
+    let moved = page.members.nodes.iter().find_map(|member| {
+        let address = addresses.advertised_by(member.id).filter(|address| **address != member.address)?;
+        Some((member, address))
+    });
+    let Some((member, address)) = moved else { return };
+
+    let change = Change::MoveNode { node: member.id, address: address.to_string() };
+    match core.change(change).await {
+        Ok(_) => {
+            tracing::info!(
+                target: LOG_TARGET,
+                node = member.name,
+                %address,
+                before = member.address,
+                "recorded a node's new address"
+            )
+        }
+        // Another change is in progress, or leadership was lost.
+        Err(failure) => {
+            tracing::debug!(
+                target: LOG_TARGET,
+                node = member.name,
+                %failure,
+                "cannot record a node's new address yet"
+            )
         }
     }
 }

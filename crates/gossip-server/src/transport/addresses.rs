@@ -27,8 +27,8 @@ struct Declared {
     flags: BTreeMap<NodeId, Arc<str>>,
     /// Advertised addresses at which the peers were reached.
     nodes: BTreeMap<NodeId, Arc<str>>,
-    /// Addresses at which the peers happened to respond. Such a name may be stale or belong to a load balancer, so it is only used
-    /// while it works, and never recorded.
+    /// Addresses at which the peers happened to respond. Such a name may be stale or belong to a load balancer,
+    /// so it is only used while it works, and never recorded.
     hints: BTreeMap<NodeId, Arc<str>>,
 }
 

@@ -40,11 +40,13 @@ pub(super) async fn run(
     let mut failures = FailureLog::default();
     let mut token = 0;
     let mut greeter = Greeter::default();
+
     while !is_removed(&core, peer.id) {
         let mut slowest = SLOWEST_RETRY;
         let started = Instant::now();
         let presence = Presence::own(addresses.own().as_deref(), std::mem::take(&mut token));
         let session = Session { local: &local, peer: &peer, core: &core };
+
         match session.run(&mut greeter, &presence, &mut queue).await {
             End::QueueClosed => return,
             End::Lost(problem) => {
@@ -66,6 +68,7 @@ pub(super) async fn run(
                 failures.failed(&peer, &refused);
             }
         }
+
         core.unreachable(peer.id);
         if !wait_and_drop(&mut queue, &core, peer.id, retry).await {
             return;

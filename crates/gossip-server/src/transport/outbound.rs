@@ -122,7 +122,8 @@ impl Outbound {
     }
 
     fn is_removed(&self, id: NodeId) -> bool {
-        // A new node has no member list until its first snapshot, but it has the addresses of the members that admitted it.
+        // A new node has no member list until its first snapshot,
+        // but it has the addresses of the members that admitted it.
         let was_skipped =
             !self.names.contains_key(&id) && self.names.last_key_value().is_some_and(|(last, _)| id < *last);
         was_skipped || self.core.get().is_some_and(|core| is_removed(core, id))

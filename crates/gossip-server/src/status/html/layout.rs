@@ -101,6 +101,7 @@ impl<'a> Layout<'a> {
                     title { (title) " · gossip-rs" }
                     style { (PreEscaped(STYLE)) }
                 }
+
                 body {
                     header {
                         a.brand href=(self.root) { "gossip-rs" }

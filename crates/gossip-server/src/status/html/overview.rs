@@ -49,10 +49,12 @@ fn problems(layout: &Layout<'_>, cluster: &ClusterView, runs: &[&RunReport]) -> 
     let expiry = cluster.certificate.filter(|left| *left < EXPIRY_WARNING);
     let mut of_runs: Vec<_> = runs.iter().flat_map(|run| run.problems().map(move |problem| (*run, problem))).collect();
     of_runs.sort_by_key(|(_, problem)| problem.rank());
+
     let has_warnings = cluster.members.iter().any(|row| !row.warnings.is_empty());
     if absent.is_empty() && !has_warnings && expiry.is_none() && of_runs.is_empty() {
         return html! { @if cluster.status.ready { p.healthy { "All members are up, and no work is stuck or failed." } } };
     }
+
     html! {
         section #problems {
             h2 { "Needs attention" }
@@ -182,6 +184,7 @@ fn members(cluster: &ClusterView) -> Markup {
                     }
                 }
             }
+
             p.note {
                 "This node stores " (format::bytes(cluster.store_bytes)) ". "
                 @match cluster.certificate {

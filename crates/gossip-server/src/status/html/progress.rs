@@ -145,5 +145,6 @@ pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Mar
         Problem::Failed if run.reason.is_empty() => ("parked", "run failed", "no reason was specified".into()),
         Problem::Failed => ("parked", "run failed", run.reason.clone()),
     };
+
     html! { li { span.badge.(colour) { (title) } span { (subject) bdi { (text) } } } }
 }

@@ -84,6 +84,7 @@ fn problems(layout: &Layout<'_>, detail: &RunDetail, fence_offset: u64) -> Marku
             p.note { a href=(layout.link_with("problems", "all")) { "Show " (table.rows.len() - VISIBLE_PROBLEMS) " more" } }
         }
     };
+
     html! {
         @if run.problems().next().is_some() || detail.expired.total > 0 {
             section #problems {
@@ -106,6 +107,7 @@ fn problems(layout: &Layout<'_>, detail: &RunDetail, fence_offset: u64) -> Marku
                         Problem::Abandoned(_) | Problem::Paused(_) => {}
                     }
                 }
+
                 @if detail.expired.total > 0 {
                     ul.problems.heading { li {
                         span.badge.stuck { "expired" }
@@ -188,8 +190,10 @@ fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str, fence_o
     if run.job.is_some() {
         return job::running_table(rows, deadline_label);
     }
+
     let optional = |time: Option<Duration>| time.map_or_else(|| "–".into(), format::duration);
     let item_label = if run.is_pool { "Item" } else { "Lock" };
+
     html! {
         table.card {
             thead { tr {

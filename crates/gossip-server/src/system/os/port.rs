@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use crate::system::exit::Exit;
 
-/// After a fail-over, all workers connect at once. A connection beyond the backlog is retried only after a second. The kernel
-/// caps this at `net.core.somaxconn`.
+/// After a fail-over, all workers connect at once. A connection beyond the backlog is retried only after a second.
+/// The kernel caps this at `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
 
 /// The longest delay before the second attempt to listen, in milliseconds.
@@ -34,8 +34,8 @@ impl Port {
         bound.map_err(|e| cannot_listen(address, &e))
     }
 
-    /// Returns the listener and its address. If two processes start to listen on a port at the same moment, Linux may refuse
-    /// both. So a refusal is retried once, after a random delay.
+    /// Returns the listener and its address. If two processes start to listen on a port at the same moment,
+    /// Linux may refuse both. So a refusal is retried once, after a random delay.
     pub(crate) async fn listen(self) -> Result<(TcpListener, SocketAddr), Exit> {
         let Port { address, socket } = self;
         let listener = match socket.listen(BACKLOG) {
