@@ -1,4 +1,5 @@
-//! Measures when no write was acknowledged, and how long the recovery from each fault took. All times are in nanoseconds.
+//! Measures when no write was acknowledged, and how long the recovery from each fault took.
+//! All times are in nanoseconds.
 
 pub(crate) mod health;
 pub(crate) mod majority;
@@ -41,7 +42,8 @@ pub struct Recovery {
     pub from: i64,
     /// The length of the longest outage that overlaps the fault, or 0.
     pub outage: i64,
-    /// The time from the fault's end until each of its nodes was seen to serve. Nodes are polled, so this is an upper bound.
+    /// The time from the fault's end until each of its nodes was seen to serve.
+    /// Nodes are polled, so this is an upper bound.
     /// `None` if the history does not show it, or if another fault hit a node first.
     pub time: Option<i64>,
 }
@@ -88,7 +90,8 @@ fn is_write(call: &Call<'_>) -> bool {
     is_change(call.f()) || call.f() == "delete-run"
 }
 
-/// Whether a write got a response that went through the log. A rejection counts too. The first release sent no log positions.
+/// Whether a write got a response that went through the log. A rejection counts too.
+/// The first release sent no log positions.
 pub(crate) fn is_acknowledged_write(call: &Call<'_>) -> bool {
     let is_logged = call.completion.is_some_and(|op| op.ext.get("log").is_some_and(|log| !log.is_nil()));
     is_write(call) && (call.ok() || is_logged || refusal(call).is_some())
@@ -125,8 +128,8 @@ impl<'f, 'a> Writes<'f, 'a> {
         Writes { attempts, acknowledged }
     }
 
-    /// An outage begins at an acknowledgement if another write is pending, or else with the next write. It ends at the next
-    /// acknowledgement, or with the last write.
+    /// An outage begins at an acknowledgement if another write is pending, or else with the next write.
+    /// It ends at the next acknowledgement, or with the last write.
     pub(crate) fn outages(&self) -> Vec<Outage> {
         let last = self.attempts.iter().map(|attempt| attempt.to).max();
         let ends = self.acknowledged.iter().copied().chain(last.filter(|last| Some(last) != self.acknowledged.last()));

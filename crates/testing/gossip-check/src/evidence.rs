@@ -1,7 +1,8 @@
 //! Counts the calls that could have violated each invariant of the model.
 //!
-//! The model compares every field of every response, but most responses say nothing about most invariants: an acquire does not
-//! show that splits are correct. A call counts only if it is a case that the invariant is about.
+//! The model compares every field of every response, but most responses say nothing about most invariants:
+//! an acquire does not show that splits are correct.
+//! A call counts only if it is a case that the invariant is about.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! Derived data that several checks share: each shard's calls, run and leases. It is computed from client calls. Only clock rates
-//! and the result of the last heal op come from the nemesis.
+//! Derived data that several checks share: each shard's calls, run and leases. It is computed from client calls.
+//! Only clock rates and the result of the last heal op come from the nemesis.
 
 mod kinds;
 mod names;
@@ -122,9 +122,9 @@ fn deleted_from<'a>(calls: &[Call<'a>]) -> HashMap<Name<'a>, usize> {
     from
 }
 
-/// A holder shortens its lease by this fraction, so that smaller clock drift cannot make two holders rely on a shard at once. The
-/// checker links no product code, so this copies `gossip_client::DRIFT_MARGIN`; a test compares the two. The simulator derives
-/// its clock rates from it.
+/// A holder shortens its lease by this fraction, so that smaller clock drift cannot make two holders
+/// rely on a shard at once. The checker links no product code, so this copies `gossip_client::DRIFT_MARGIN`;
+/// a test compares the two. The simulator derives its clock rates from it.
 pub const DRIFT_MARGIN_PPM: u64 = 100_000;
 
 /// Whether all skews stayed within the drift margin. The value of a `:skew` maps nodes to clocks (`{"n1" {:wall-ms 0,

@@ -122,7 +122,8 @@ faults! {
     KillScanner: "kill-scanner", "kill-scanner", "start-scanner", [DisruptsScanners];
     PauseScanner: "pause-scanner", "pause-scanner", "resume-scanner", [DisruptsScanners];
     CutScanners: "cut-scanners", "cut-scanners", "mend-scanners", [DisruptsScanners, DisruptsClients];
-    // A step that a Clojure nemesis executes. Its value has its `:name`, `:nodes` and `:effects`, which end with the step.
+    // A step that a Clojure nemesis executes.
+    // Its value has its `:name`, `:nodes` and `:effects`, which end with the step.
     Custom: "custom", "custom", "heal", [];
 }
 
@@ -189,8 +190,8 @@ pub(crate) fn sync_delay(op: &Op) -> Option<i64> {
 
 /// Whether `op` is the second record of the step that `before` began.
 ///
-/// Jepsen records each step twice, under one `:step`. In histories without steps the values are equal, or the first targets
-/// `:leader` and the second contains the actual node.
+/// Jepsen records each step twice, under one `:step`. In histories without steps the values are equal,
+/// or the first targets `:leader` and the second contains the actual node.
 pub(crate) fn completes(before: &Op, op: &Op) -> bool {
     let same_step = op.ext.get("step").is_some_and(|step| before.ext.get("step") == Some(step));
     before.f == op.f && (same_step || before.value == op.value || before.value.to_string().contains(":leader"))

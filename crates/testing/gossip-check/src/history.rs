@@ -1,4 +1,5 @@
-//! Histories in Jepsen's EDN form: one op per line, `{:process 0, :type :invoke, :f :acquire, :value {...}, :time 17, :index 0}`,
+//! Histories in Jepsen's EDN form: one op per line,
+//! `{:process 0, :type :invoke, :f :acquire, :value {...}, :time 17, :index 0}`,
 //! with `:error [reason detail]` on an op that failed or has an unknown outcome.
 //!
 //! Every test tier writes this format, and every checker reads it. The reader also accepts Jepsen's tag

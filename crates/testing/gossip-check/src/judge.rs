@@ -50,6 +50,18 @@ pub struct Check {
 }
 
 impl Check {
+    /// A check without any comparison is unknown.
+    fn new(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> Self {
+        let validity = match (tally.violations.is_empty(), tally.count) {
+            (false, _) => Validity::False,
+            (true, 0) => Validity::Unknown,
+            (true, _) => Validity::True,
+        };
+        let count = tally.count.max(tally.violations.len() as u64);
+        let doubt = Doubt::TooLittleEvidence;
+        Check { id, validity, count, required, doubt, violations: tally.violations, note }
+    }
+
     /// Keeps the check, and with it the run, from passing.
     fn add_doubt(&mut self, doubt: Doubt, note: String) {
         self.validity = self.validity.max(Validity::Unknown);
@@ -69,7 +81,8 @@ pub struct Options {
     pub invariants: BTreeSet<Invariant>,
     /// Invariants that need at least one comparison. Otherwise the verdict is unknown.
     pub required: BTreeSet<Invariant>,
-    /// Whether monotonic clock rates stayed within the drift margin. If not, invariant S1 ignores the holders' local deadlines.
+    /// Whether monotonic clock rates stayed within the drift margin.
+    /// If not, invariant S1 ignores the holders' local deadlines.
     pub rates_are_sane: Option<bool>,
     /// Events that the run must contain. Otherwise it did not test its scenario, and the verdict is unknown.
     pub must_happen: Vec<RequiredEvent>,
@@ -93,7 +106,8 @@ pub struct Options {
     pub checks_call_kinds: bool,
     /// When the machine delayed a thread for long enough to cause an election, in nanoseconds.
     pub delays: Vec<RangeInclusive<i64>>,
-    /// The periods in which the machine was starved of CPU. A deadline that was missed because of that is reported as unknown.
+    /// The periods in which the machine was starved of CPU.
+    /// A deadline that was missed because of that is reported as unknown.
     pub starvation: Starvation,
     /// The time and memory limits of the linearizability search.
     pub limits: Limits,
@@ -194,21 +208,66 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     if options.truncated {
         facts.healing = Healing::Truncated;
     }
-    let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
-    let is_replayed = replayed.is_some();
-    let found = match replayed {
-        Some(found) => with_search(found, &facts, options.limits),
-        None => Partitions::of(&facts)?.search(options.limits),
-    };
 
-    let mut checks: Vec<Check> = Vec::new();
+    let (found, is_replayed) = compare_with_model(&facts, options)?;
+    let (availability, availability_checks) = availability::check(&facts, options, is_replayed)?;
+
+    let mut checks = check_invariants(&facts, &found, options);
+    checks.extend(check_gossip_speed(&facts, options));
+    checks.extend(availability_checks);
+    checks.extend(check_faults(&facts, options));
+    checks.extend(check_names(&facts, is_replayed));
+    checks.push(check_linearizability(&found, is_replayed));
+
+    let has_result = checks.iter().any(|check| check.validity != Validity::Unknown || check.required);
+    let mut verdict = Verdict {
+        validity: Validity::Unknown,
+        checks,
+        scan: s9::halves(&facts).map(|half| Check::new(Invariant::S9, half, false, None)),
+        availability,
+        rates_are_sane: facts.rates_are_sane,
+        is_replayed,
+        checkers: Vec::new(),
+        reason: (!has_result).then(|| reason::of_nothing_judged(ops, &facts.calls)),
+        rollbacks: found.rollbacks,
+        error: None,
+        diagnostics: Diagnostics::default(),
+    };
+    verdict.decide();
+    Ok(verdict)
+}
+
+/// Compares the responses with the model. Also returns whether the log could be replayed.
+fn compare_with_model(facts: &Facts<'_>, options: &Options) -> Result<(Findings, bool), HistoryError> {
+    let replayed = if options.replay { replay(facts.ops, facts.rates_are_sane)? } else { None };
+    Ok(match replayed {
+        Some(found) => (with_search(found, facts, options.limits), true),
+        None => (Partitions::of(facts)?.search(options.limits), false),
+    })
+}
+
+/// Lets the search try what the replay could not decide. It checks less than the replay, so only its violations count.
+fn with_search(mut found: Findings, facts: &Facts<'_>, limits: Limits) -> Findings {
+    if !found.unsure.is_empty()
+        && let Ok(parts) = Partitions::of(facts)
+    {
+        found.broken.extend(parts.search(limits).broken);
+    }
+    found
+}
+
+/// Runs each selected invariant's own check, and adds what the comparison with the model found for it.
+fn check_invariants(facts: &Facts<'_>, found: &Findings, options: &Options) -> Vec<Check> {
+    let mut checks = Vec::new();
     let mut progress = Progress::start("invariants checked", Some(options.invariants.len()));
+
     for (done, &id) in options.invariants.iter().enumerate() {
         progress.update(done);
-        let Some(mut tally) = invariants::check(id, &facts) else { continue };
+        let Some(mut tally) = invariants::check(id, facts) else { continue };
         tally.count += found.counts.get(&id).copied().unwrap_or(0);
         tally.violations.extend(found.violations(id));
-        let mut check = finish(id, tally, options.required.contains(&id), note(id, &facts));
+
+        let mut check = Check::new(id, tally, options.required.contains(&id), clock_rate_note(id, facts));
         if id == Invariant::S6 {
             // The tier reports why a heal op failed.
             if let Some(note) = healing::left_out(facts.ops, &facts.healing) {
@@ -224,52 +283,27 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         }
         checks.push(check);
     }
-    if let Some(healthy) = options.gossip_bound_ns {
-        checks.push(gossip::check(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
-    }
-    let (availability, of_availability) = availability::check(&facts, options, is_replayed)?;
-    checks.extend(of_availability);
-    if !options.must_happen.is_empty() || options.availability_of.is_some() {
-        checks.push(of_faults(&facts, &options.must_happen));
-    }
-    if !is_replayed && !facts.left_out.is_empty() {
-        let note = format!("left out: {}", facts.left_out.join("; "));
-        checks.push(finish(Invariant::Names, Tally::default(), true, Some(note)));
-    }
-    checks.push(of_linearizability(&found, is_replayed));
-
-    let has_result = checks.iter().any(|check| check.validity != Validity::Unknown || check.required);
-    let mut verdict = Verdict {
-        validity: Validity::Unknown,
-        checks,
-        scan: s9::halves(&facts).map(|half| finish(Invariant::S9, half, false, None)),
-        availability,
-        rates_are_sane: facts.rates_are_sane,
-        is_replayed,
-        checkers: Vec::new(),
-        reason: (!has_result).then(|| reason::of_nothing_judged(ops, &facts.calls)),
-        rollbacks: found.rollbacks,
-        error: None,
-        diagnostics: Diagnostics::default(),
-    };
-    verdict.decide();
-    Ok(verdict)
+    checks
 }
 
-/// Lets the search try what the replay could not decide. It checks less than the replay, so only its violations count.
-fn with_search(mut found: Findings, facts: &Facts<'_>, limits: Limits) -> Findings {
-    if !found.unsure.is_empty()
-        && let Ok(parts) = Partitions::of(facts)
-    {
-        found.broken.extend(parts.search(limits).broken);
+fn check_gossip_speed(facts: &Facts<'_>, options: &Options) -> Option<Check> {
+    let bounds = g2::Bounds { healthy: options.gossip_bound_ns?, degraded: options.gossip_degraded_bound_ns };
+    Some(gossip::check(facts, bounds, options))
+}
+
+/// Lists the runs that the search skipped because of ambiguous names. A replay skips none.
+fn check_names(facts: &Facts<'_>, is_replayed: bool) -> Option<Check> {
+    if is_replayed || facts.left_out.is_empty() {
+        return None;
     }
-    found
+    let note = format!("left out: {}", facts.left_out.join("; "));
+    Some(Check::new(Invariant::Names, Tally::default(), true, Some(note)))
 }
 
 /// Any response that contradicts the model fails this check, even if it is listed under another invariant.
-fn of_linearizability(found: &Findings, is_replayed: bool) -> Check {
+fn check_linearizability(found: &Findings, is_replayed: bool) -> Check {
     let tally = Tally { count: found.count, violations: found.violations(Invariant::L).collect() };
-    let mut check = Check { validity: found.validity(), ..finish(Invariant::L, tally, false, None) };
+    let mut check = Check { validity: found.validity(), ..Check::new(Invariant::L, tally, false, None) };
     if !found.unsure.is_empty() {
         let why = if is_replayed { "undecided because of unanswered calls" } else { "gave up" };
         check.add_doubt(Doubt::Unexplained, format!("{why}: {}", found.unsure.join("; ")));
@@ -278,15 +312,20 @@ fn of_linearizability(found: &Findings, is_replayed: bool) -> Check {
 }
 
 /// Counts the faults whose effect was observed, and names the required events that are missing.
-fn of_faults(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> Check {
+fn check_faults(facts: &Facts<'_>, options: &Options) -> Option<Check> {
+    if options.must_happen.is_empty() && options.availability_of.is_none() {
+        return None;
+    }
+
     let count = observed_faults(facts.ops);
     let note = (count == 0).then(|| "no fault was observed".to_owned());
-    let mut check = finish(Invariant::Faults, Tally { count, violations: Vec::new() }, count > 0, note);
-    let missing = coverage::missing(facts, wanted);
+    let mut check = Check::new(Invariant::Faults, Tally { count, violations: Vec::new() }, count > 0, note);
+
+    let missing = coverage::missing(facts, &options.must_happen);
     if !missing.is_empty() {
         check.add_doubt(Doubt::TooLittleEvidence, missing.join("; "));
     }
-    check
+    Some(check)
 }
 
 /// Whether a history, which may still grow, contains each of these events.
@@ -298,18 +337,7 @@ pub fn has_events(ops: &[Op], wanted: &[RequiredEvent]) -> Result<bool, HistoryE
     Ok(coverage::missing(&Facts::new(ops, None)?, wanted).is_empty())
 }
 
-fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> Check {
-    let validity = match (tally.violations.is_empty(), tally.count) {
-        (false, _) => Validity::False,
-        (true, 0) => Validity::Unknown,
-        (true, _) => Validity::True,
-    };
-    let count = tally.count.max(tally.violations.len() as u64);
-    let doubt = Doubt::TooLittleEvidence;
-    Check { id, validity, count, required, doubt, violations: tally.violations, note }
-}
-
-fn note(id: Invariant, facts: &Facts<'_>) -> Option<String> {
+fn clock_rate_note(id: Invariant, facts: &Facts<'_>) -> Option<String> {
     (id == Invariant::S1 && !facts.rates_are_sane).then(|| {
         "clock rates exceeded the drift margin: lease overlap on the workers' clocks was not checked".to_owned()
     })

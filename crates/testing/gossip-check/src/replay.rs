@@ -1,8 +1,8 @@
 //! Checks a history whose responses include their log positions.
 //!
-//! The calls are sorted by log index. If that order is consistent with real time, and the [`service`](crate::service) model
-//! reproduces every response and rejection in one pass, the order is a linearization. A passing verdict is therefore sound even
-//! if the service misreports its positions.
+//! The calls are sorted by log index. If that order is consistent with real time,
+//! and the [`service`](crate::service) model reproduces every response and rejection in one pass,
+//! the order is a linearization. A passing verdict is therefore sound even if the service misreports its positions.
 //!
 //! If a response differs from the model's, unanswered calls may be the reason. The history then fails if `refutation`
 //! shows that they cannot be, passes if `witness` finds those that took effect, and is undecided otherwise. A run's
@@ -59,9 +59,11 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     if !events::is_complete(&calls) {
         return Ok(None);
     }
+
     calls.iter().try_for_each(check_answer_keys)?;
     let events = events::events(&calls)?;
     let logs = unanswered::by_run(&calls, &events)?;
+
     let mut found = Findings { count: events.len() as u64, ..Findings::default() };
     found.broken = order::check(&events, rates_are_sane);
     if !found.broken.is_empty() {
@@ -69,6 +71,9 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
         found.broken.splice(..0, found.rollbacks.iter().map(|rollback| rollback.loss.clone()));
     }
     refused::check(&calls, &mut found.broken);
+
+    // With unanswered calls, a failure needs a response that none of their outcomes explains, and a pass needs one
+    // choice of outcomes that explains every response.
     let mut stopped = HashMap::new();
     if !witness::needs_no_guess(&events) {
         let refutation = refutation::refute(&events, &logs);
@@ -86,6 +91,7 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
             found.suspected = Some(why.id);
         }
     }
+
     found.counts = count_evidence(&events, &stopped);
     Ok(Some(found))
 }

@@ -4,9 +4,9 @@
 //! Searching a whole tenant would take too long. So the attempts of each request are merged into one operation, and
 //! each shard and each run's status is searched separately. If a search gives up, its result is unknown.
 //!
-//! The search detects fewer violations than a replay, and accepts the service's behaviour when in doubt. A rejection only shows
-//! whether the run or shard existed. The orders found for two shards need not agree. Child names, quotas, lease limits and the
-//! first fence after a deletion are not checked.
+//! The search detects fewer violations than a replay, and accepts the service's behaviour when in doubt.
+//! A rejection only shows whether the run or shard existed. The orders found for two shards need not agree.
+//! Child names, quotas, lease limits and the first fence after a deletion are not checked.
 
 mod across;
 mod observed;
@@ -59,10 +59,12 @@ impl<'a> Partitions<'a> {
                 parts.runs.push(run::part(&recorded, found));
             }
         }
+
         if found.count == 0 {
             // The search has no operation with which to compare the reads and rejections.
             return Ok(parts);
         }
+
         let mut evidence = Evidence::default();
         let mut answered = HashSet::new();
         for call in &facts.calls {

@@ -1,8 +1,8 @@
 //! A model of the service, written from the `.proto` files and the manual alone. It predicts the response to each log
 //! entry.
 //!
-//! The model predicts rejections too. Histories do not record the cluster level (format version), which determines the shard that
-//! a claim is granted. Without the cluster level, any free shard is accepted.
+//! The model predicts rejections too. Histories do not record the cluster level (format version),
+//! which determines the shard that a claim is granted. Without the cluster level, any free shard is accepted.
 
 mod capacity;
 mod check;
@@ -93,7 +93,8 @@ impl Service {
         self.runs().map(|(_, run)| run.bytes()).sum()
     }
 
-    /// Deletes all that is due at this time. Call it before each entry, unless the log has no retention, pools or locks.
+    /// Deletes all that is due at this time.
+    /// Call it before each entry, unless the log has no retention, pools or locks.
     pub fn expire(&mut self, at: Moment) {
         self.tenants.values_mut().for_each(|tenant| tenant.expire(at));
     }

@@ -1,4 +1,5 @@
-//! An EDN parser. It is hand-written because a history has millions of ops, and because an error must identify the op's field.
+//! An EDN parser. It is hand-written because a history has millions of ops,
+//! and because an error must identify the op's field.
 //! `gossip-bench --only judge` compares it with `clojure-reader`.
 //!
 //! No check reads regular expressions, ratios, big integers or vars, so they are kept as strings or symbols.
@@ -13,7 +14,8 @@ const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 /// The nesting limit: deeper than any op, and shallow enough not to overflow the stack.
 const MAX_DEPTH: usize = 64;
 
-/// A map's first keys are scanned for duplicates. Later keys go into a set; otherwise a large map would take quadratic time.
+/// A map's first keys are scanned for duplicates.
+/// Later keys go into a set; otherwise a large map would take quadratic time.
 const FEW_KEYS: usize = 16;
 
 const AN_OP: &str = "a history holds ops in EDN, such as {:process 0, :type :invoke, :f :acquire, :value {}, :time 0}";

@@ -114,7 +114,8 @@ impl<'a> Health<'a> {
         self.spans.chunk_by(|a, b| a.op.index == b.op.index).filter_map(of_step).sum()
     }
 
-    /// The time between `from` and `to` that a sequence of `syncs` syncs can have lost on the slowest disk of these nodes.
+    /// The time between `from` and `to` that a sequence of `syncs` syncs can have lost
+    /// on the slowest disk of these nodes.
     pub(crate) fn disk_time(&self, nodes: &[&str], syncs: i64, from: i64, to: i64) -> i64 {
         let lost = |span: &Span<'_>| {
             let delay = span.sync_delay()?;
@@ -127,8 +128,8 @@ impl<'a> Health<'a> {
         nodes.iter().map(of_node).max().unwrap_or(0)
     }
 
-    /// The time from the span's end until its node served again. `None` if the node had another fault first, or was not probed
-    /// for a long time.
+    /// The time from the span's end until its node served again.
+    /// `None` if the node had another fault first, or was not probed for a long time.
     pub(super) fn recovery_time(&self, span: &Span<'a>) -> Option<i64> {
         let serves = self.serves_again(span)?;
         let ends = self.probes_after(span).iter().map(|probe| probe.end);

@@ -1,10 +1,11 @@
 //! Which nodes must be available after the faults end, according to the last `:heal` op of the fault injector
 //! (nemesis).
 //!
-//! `:value {:unmended ["n3"]}` lists the nodes that may still have faults (`histories/README.md`). If they are fewer than half of
-//! the nodes, only they are exempt. Otherwise the rest may lack a majority, and all nodes are exempt. A failed heal op that lists
-//! no nodes also exempts all nodes, unless its error is `:not-serving`: such an op did heal the faults. A history without a heal
-//! op counts as free of faults.
+//! `:value {:unmended ["n3"]}` lists the nodes that may still have faults (`histories/README.md`).
+//! If they are fewer than half of the nodes, only they are exempt. Otherwise the rest may lack a majority,
+//! and all nodes are exempt. A failed heal op that lists no nodes also exempts all nodes,
+//! unless its error is `:not-serving`: such an op did heal the faults.
+//! A history without a heal op counts as free of faults.
 
 use std::collections::BTreeSet;
 

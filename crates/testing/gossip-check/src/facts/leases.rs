@@ -33,8 +33,9 @@ impl<'a> Lease<'a> {
         self.ended_from.is_some_and(|from| from < other.end)
     }
 
-    /// The intervals of real time, in nanoseconds, in which the holder considered the lease valid. Each is paired with the
-    /// call whose response began it. A renewal extends an interval, but does not fill a gap before it.
+    /// The intervals of real time, in nanoseconds, in which the holder considered the lease valid.
+    /// Each is paired with the call whose response began it.
+    /// A renewal extends an interval, but does not fill a gap before it.
     pub(crate) fn beliefs(&self) -> impl Iterator<Item = (i64, i64, &Call<'a>)> {
         self.answers.iter().chain(&self.renewals).filter_map(|call| {
             let from = call.end_time()?;

@@ -1,7 +1,8 @@
 //! Finds runs whose names are ambiguous unless the log order is known.
 //!
-//! A deleted run's name can be reused, and two runs can have shards of the same name. Treating the two as one would report a
-//! false violation for a correct service. Checks that rely on names therefore skip all calls on such runs.
+//! A deleted run's name can be reused, and two runs can have shards of the same name.
+//! Treating the two as one would report a false violation for a correct service.
+//! Checks that rely on names therefore skip all calls on such runs.
 
 use std::collections::BTreeMap;
 
@@ -22,16 +23,18 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
         }
         by_run.entry(run).or_default().push(call);
     }
-    let strays = by_run.remove("").unwrap_or_default();
+
+    let calls_without_run = by_run.remove("").unwrap_or_default();
     for (run, mut calls) in by_run {
         if !calls.iter().any(|call| call.f() == "register") {
             // This run's shards are unknown, so any shard without a known run may belong to it.
-            calls.extend(&strays);
+            calls.extend(&calls_without_run);
         }
         if may_be_recreated(&calls) {
             unclear.insert(run.clone(), format!("run {run} may have been deleted and created again"));
         }
     }
+
     if !unclear.is_empty() {
         calls.retain(|call| match runs.of_call(call) {
             run if run.is_empty() => call.shard().is_none(),

@@ -1,7 +1,8 @@
 //! When each fault was active on each node.
 //!
-//! A fault counts from the first record of its step, and a repair from the last. A failed fault counts in full, because it may
-//! have been applied in part. A failed repair does not count.
+//! A fault counts from the first record of its step, and a repair from the last.
+//! A failed fault counts in full, because it may have been applied in part.
+//! A failed repair does not count.
 
 use std::collections::BTreeMap;
 
@@ -86,12 +87,14 @@ pub(crate) fn spans(ops: &[Op]) -> Vec<Span<'_>> {
                 nodes.extend(affected(first).into_iter().filter(|node| !affected(last).contains(node)));
             }
             let mut nodes: Vec<Option<Name<'_>>> = nodes.into_iter().map(Some).collect();
+
             // Scanners share their links with all other clients, so a cut is a client fault of the nodes that it lists.
             let cuts_clients = fault.has(&[Effect::DisruptsClients]) && !nodes.is_empty();
             let is_harmless = is_custom(last) && !declares(last, &Effect::DECLARABLE);
             if is_of_workers(last) || is_harmless || fault.has(&[Effect::DisruptsScanners]) && !cuts_clients {
                 nodes = vec![None];
             }
+
             // A custom step that failed may have left its nodes down.
             let is_over = is_harmless || (is_custom(last) && !last.has_failed());
             let to = if is_over || fault.has(&[Effect::RestartsNode]) { last.time } else { i64::MAX };
@@ -99,12 +102,14 @@ pub(crate) fn spans(ops: &[Op]) -> Vec<Span<'_>> {
             spans.extend(nodes.into_iter().filter(|_| last.reason().as_deref() != Some("skipped")).map(span));
             continue;
         }
+
         for span in spans.iter_mut().filter(|span| span.to == i64::MAX) {
             if span.is_stopped_by(last) {
                 span.to = last.time;
             }
         }
     }
+
     spans.sort_by_key(|span| span.from);
     spans
 }

@@ -104,8 +104,8 @@ pub fn name(value: &Value) -> Name<'_> {
 ///
 /// # Errors
 ///
-/// A process invokes while its last call is pending, or completes a call that it did not invoke. Ops carry no line number, so the
-/// error assumes one op per line, as [`crate::history::write`] writes them.
+/// A process invokes while its last call is pending, or completes a call that it did not invoke.
+/// Ops carry no line number, so the error assumes one op per line, as [`crate::history::write`] writes them.
 pub fn calls(ops: &[Op]) -> Result<Vec<Call<'_>>, HistoryError> {
     let mut calls: Vec<Call<'_>> = Vec::with_capacity(ops.len() / 2 + 1);
     let mut open: HashMap<i64, usize> = HashMap::new();

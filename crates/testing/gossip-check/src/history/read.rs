@@ -331,6 +331,7 @@ fn field(draft: &mut Draft, parser: &mut Parser<'_>, name: &str) -> Result<(), S
     if !draft.is_first(name) {
         return Err(parser.bad("is given twice".to_owned()));
     }
+
     let value = parser.value()?;
     let wrong = |what: &str, value: &Value| parser.bad(format!("must be {what}, is {value}"));
     match (name, value) {

@@ -1,13 +1,14 @@
-//! Invariant A1, availability: while one majority of nodes is healthy and connected, and clients are sending writes, one write is
-//! acknowledged within 3 s.
+//! Invariant A1, availability: while one majority of nodes is healthy and connected,
+//! and clients are sending writes, one write is acknowledged within 3 s.
 //!
-//! Only time in which a write is pending counts, so idle and paused workers cause no violation. A node is healthy again once it is
-//! seen to serve, and at the latest when invariant A2 requires that. The bound grows by the measured stall of the machine. It
-//! includes one client timeout at a node that does not respond, and grows by one timeout for each further such node.
+//! Only time in which a write is pending counts, so idle and paused workers cause no violation.
+//! A node is healthy again once it is seen to serve, and at the latest when invariant A2 requires that.
+//! The bound grows by the measured stall of the machine. It includes one client timeout at a node
+//! that does not respond, and grows by one timeout for each further such node.
 //!
-//! A node with a slow disk counts as healthy. The bound grows by the time that the majority's own disks cost, so a slow minority
-//! adds nothing. A slow leader must also [hand over](handover). On narrow links, the bound grows by the transfer time of
-//! the large writes in flight.
+//! A node with a slow disk counts as healthy. The bound grows by the time that the majority's own disks cost,
+//! so a slow minority adds nothing. A slow leader must also [hand over](handover).
+//! On narrow links, the bound grows by the transfer time of the large writes in flight.
 
 mod handover;
 
@@ -36,7 +37,8 @@ const RETRY_PAUSE: i64 = 250_000_000;
 const SETTLING: i64 = 2_000_000_000;
 /// The syncs that a write may wait for: its own, that of the previous write, and two for replacing a journal segment.
 pub(super) const COMMIT_SYNCS: i64 = 4;
-/// The syncs that an election adds: the candidate's vote, the other votes, the leader's first entry, and the same for a second round.
+/// The syncs that an election adds:
+/// the candidate's vote, the other votes, the leader's first entry, and the same for a second round.
 const ELECTION_SYNCS: i64 = 6;
 
 /// `stall` returns for how long the machine stalled between two times.
@@ -147,11 +149,13 @@ fn violation(
     if part.length() <= bound {
         return None;
     }
+
     let pending: Vec<&Attempt<'_, '_>> =
         writes.attempts.iter().filter(|attempt| attempt.from < part.to && part.from < attempt.to).collect();
     if sending_time(&pending, part.from, part.to) <= bound {
         return None;
     }
+
     let mut errors: BTreeMap<String, usize> = BTreeMap::new();
     for reason in pending.iter().filter(|attempt| attempt.to < part.to).filter_map(|attempt| attempt.call.reason()) {
         *errors.entry(reason).or_default() += 1;
@@ -165,6 +169,7 @@ fn violation(
         majority.join(", "),
         if errors.is_empty() { "none".to_owned() } else { errors.join(", ") }
     );
+
     let last = pending.iter().rfind(|attempt| attempt.to < part.to).or(pending.last());
     let shown = pending.first().into_iter().chain(last).filter_map(|attempt| attempt.call.completed_at);
     Some(facts.violation(message, shown))

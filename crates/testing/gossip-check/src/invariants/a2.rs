@@ -1,11 +1,14 @@
-//! Invariant A2, recovery: within 5 s after its fault ends, a node serves everything that was acknowledged before that end.
+//! Invariant A2, recovery: within 5 s after its fault ends,
+//! a node serves everything that was acknowledged before that end.
 //!
 //! The time counts only while no link is cut, no node is removed, and a [`majority`] is healthy. It is extended by the
-//! measured stall of the machine. A violation needs a probe that began after the bound and found the node silent, behind or
-//! without a leader. A node that was removed is exempt, because it must first receive all data.
+//! measured stall of the machine. A violation needs a probe that began after the bound
+//! and found the node silent, behind or without a leader. A node that was removed is exempt,
+//! because it must first receive all data.
 //! While no node has a fault, none may stay unready for longer than the bound.
 //!
-//! A slow disk does not stop the time. The bound grows by what the node's own disk and those of the fastest majority cost.
+//! A slow disk does not stop the time.
+//! The bound grows by what the node's own disk and those of the fastest majority cost.
 //! On narrow links, it grows by the transfer time of the large writes that the node may lack.
 
 use crate::availability::health::{Health, disables, impairs};
@@ -18,8 +21,8 @@ use crate::history::{Call, Value, seconds};
 
 /// In nanoseconds.
 const BOUND: i64 = 5_000_000_000;
-/// The syncs that a recovery may need: to open the data folder, record the node's start at its peers, elect a leader and install
-/// a snapshot.
+/// The syncs that a recovery may need: to open the data folder,
+/// record the node's start at its peers, elect a leader and install a snapshot.
 pub(super) const RECOVERY_SYNCS: i64 = 24;
 
 /// The time for a recovery on a fast machine, disk and network.
@@ -37,6 +40,7 @@ pub(crate) fn check(
     let mut tally = Tally::default();
     let faults: Vec<&Span<'_>> = health.spans.iter().filter(|span| disables(span)).collect();
     let windows = majority::windows(nodes, &majority::disruptions(health));
+
     for span in health.spans.iter().filter(|span| impairs(span) && !span.has(&[Effect::RemovesNode])) {
         let needed = health.committed(span.to);
         for probe in health.probes_after(span) {
@@ -48,6 +52,7 @@ pub(crate) fn check(
                 tally.add(None);
                 break;
             }
+
             let (from, asked) = (undisturbed_from(span, &faults, &windows, probe.end), probe.call.time());
             if from >= asked {
                 continue;
@@ -58,6 +63,7 @@ pub(crate) fn check(
             if asked - from <= bound {
                 continue;
             }
+
             let state = match probe.index {
                 Some(index) => format!("has applied only entry {index} of {needed}"),
                 None if probe.call.ok() => "knows no leader".to_owned(),
@@ -74,13 +80,15 @@ pub(crate) fn check(
             break;
         }
     }
+
     for node in nodes {
         tally.violations.extend(stays_unready(facts, node, health, stall));
     }
     tally
 }
 
-/// The first time at which this node had reported for longer than the bound that it is not ready, although no node had a fault.
+/// The first time at which this node had reported for longer than the bound that it is not ready,
+/// although no node had a fault.
 fn stays_unready(
     facts: &Facts<'_>,
     node: &str,

@@ -1,4 +1,5 @@
-//! Invariant A3, waits: a queued caller gets a free shard, a watcher sees a change, and a wait ends, within 3 s of when that is due.
+//! Invariant A3, waits: a queued caller gets a free shard, a watcher sees a change, and a wait ends,
+//! within 3 s of when that is due.
 //!
 //! Each `:wait` op times one such event. The bound, and the periods in which it applies, are those of [A1](super::a1).
 
@@ -48,12 +49,14 @@ pub(crate) fn check(
     let windows = a1::windows(facts, nodes, health);
     let all: Vec<&Call<'_>> = facts.calls.iter().filter(|call| call.f() == "wait").collect();
     let mut outcome = Outcome::default();
+
     for (kind, complaint) in KINDS {
         let is_of_kind = |call: &&Call<'_>| call.input("for").and_then(Value::name) == Some(kind);
         let waits: Vec<&Call<'_>> = all.iter().copied().filter(is_of_kind).collect();
         let (mut has_result, mut in_a_row, mut most_in_a_row) = (false, 0, 0);
         let silence = if kind == FAILOVER { a1::CLIENT_TIMEOUT } else { 0 };
         let allowance = |from, to| silence + stall(from, to);
+
         for wait in &waits {
             let times = wait.output_int("due").zip(wait.end_time()).map(|(from, to)| Outage { from, to });
             let happened = times.is_some() && wait.output("happened?") == Some(&Value::Bool(true));
@@ -64,6 +67,7 @@ pub(crate) fn check(
                 _ if delay.length() <= a1::BOUND => None,
                 _ => windows.iter().find_map(|window| lateness(complaint, delay, window, health, &allowance)),
             });
+
             if happened || message.is_some() {
                 outcome.tally.add(message.map(|message| facts.violation(message, [wait.end()])));
                 (has_result, in_a_row) = (true, 0);
@@ -74,6 +78,8 @@ pub(crate) fn check(
                 most_in_a_row = most_in_a_row.max(in_a_row);
             }
         }
+
+        // Only the local tier times failovers, so their absence from a history is no sign of a problem.
         let tries = if waits.is_empty() && kind != FAILOVER { all.len() } else { waits.len() };
         if most_in_a_row >= MAX_TRIES {
             outcome.failing.push(kind);

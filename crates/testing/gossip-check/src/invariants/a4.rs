@@ -1,8 +1,9 @@
 //! Invariant A4, readiness: a node is ready only while it can take part in commits and keeps up.
 //!
-//! A node that reports that it is ready must have applied every write that was acknowledged 3 s earlier, and a majority must have
-//! run at some time since then. The bound grows by the measured stall of the machine. Reports just after the end of a pause or a
-//! partition are exempt, because the node first reads the messages that were buffered for it.
+//! A node that reports that it is ready must have applied every write that was acknowledged 3 s earlier,
+//! and a majority must have run at some time since then. The bound grows by the measured stall of the machine.
+//! Reports just after the end of a pause or a partition are exempt,
+//! because the node first reads the messages that were buffered for it.
 
 use std::collections::BTreeSet;
 
@@ -35,17 +36,20 @@ pub(crate) fn check(
     let mut upcoming = faults.iter().filter(|(span, _)| halts(span)).peekable();
     let mut halting = Vec::new();
     let majorities = majorities(nodes);
+
     for report in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
         let is_ready = report.output("ready") == Some(&Value::Bool(true));
         let (Some(node), Some(applied), true) = (report.output("node"), report.output_int("version"), is_ready) else {
             continue;
         };
+
         let (asked, answered) = (report.time(), report.end_time().unwrap_or(i64::MAX));
         let margin = MARGIN + stall(asked.saturating_sub(2 * MARGIN), answered.saturating_add(2 * MARGIN));
         let (before, after) = (asked.saturating_sub(margin), answered.saturating_add(margin));
         if ending.overlap(before, after) {
             continue;
         }
+
         let bound = BOUND + health.election_time + stall(asked.saturating_sub(2 * BOUND), answered);
         let since = asked.saturating_sub(bound);
         let needed = health.committed(since);
@@ -53,6 +57,7 @@ pub(crate) fn check(
         halting.retain(|(_, repair): &&(&Span<'_>, i64)| asked < *repair);
         let halted = halting.iter().filter(|(span, repair)| span.op.time <= since && after < *repair);
         let halted: BTreeSet<&str> = halted.filter_map(|(span, _)| span.node.as_deref()).collect();
+
         let problem = if applied < needed {
             Some(format!("it has applied only entry {applied}, and entry {needed} was acknowledged"))
         } else {

@@ -1,8 +1,9 @@
 //! Checks that the planned faults took effect. Otherwise the run is *unknown*; this check never finds a violation.
 //!
-//! A fault counts if the nemesis recorded it without `:error` and clients made calls afterwards. Jepsen records each fault twice:
-//! at its start and when it is done. A partition, client fault or slow disk also needs its own stop op, which reports whether it
-//! affected traffic or syncs. A lease expired if its holder did not release it and the shard's next grant came at or after its deadline.
+//! A fault counts if the nemesis recorded it without `:error` and clients made calls afterwards.
+//! Jepsen records each fault twice: at its start and when it is done. A partition, client fault or slow disk
+//! also needs its own stop op, which reports whether it affected traffic or syncs.
+//! A lease expired if its holder did not release it and the shard's next grant came at or after its deadline.
 
 use std::collections::BTreeSet;
 

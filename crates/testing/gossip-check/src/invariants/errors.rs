@@ -135,6 +135,7 @@ fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i
     let mut node_faults: HashMap<Name<'_>, Periods> = HashMap::new();
     let mut failing: BTreeMap<Subject<'_>, (&Call<'_>, usize)> = BTreeMap::new();
     let mut found = BTreeMap::new();
+
     for call in calls {
         let subject = match (call.f(), call.input("node")) {
             ("publish" | "read-view", Some(node)) => Subject::Node(name(node)),
@@ -142,6 +143,7 @@ fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i
             _ => continue,
         };
         let Some(end) = call.end_time() else { continue };
+
         let mut has_no_fault = || match &subject {
             Subject::Kind(_) => is_undisturbed(call, health),
             Subject::Node(node) => {
@@ -153,6 +155,7 @@ fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i
             failing.remove(&subject);
             continue;
         }
+
         let (first, count) = failing.entry(subject.clone()).or_insert((call, 0));
         *count += 1;
         let lasted = end.saturating_sub(first.time());

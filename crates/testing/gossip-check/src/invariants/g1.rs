@@ -1,8 +1,9 @@
 //! Invariant G1, convergence: every live node's gossip view becomes the same.
 //!
-//! The check compares each node's last final view separately, because a union would mask a metadata entry that one node lacks.
-//! All views must be equal, and must contain every published entry at its published version or a later one. A node that was
-//! queried for its view must respond at least once.
+//! The check compares each node's last final view separately,
+//! because a union would mask a metadata entry that one node lacks.
+//! All views must be equal, and must contain every published entry at its published version or a later one.
+//! A node that was queried for its view must respond at least once.
 //!
 //! The views and metadata of nodes that may still have faults at the end are ignored ([`crate::facts::healing`]).
 

@@ -1,16 +1,17 @@
-//! Invariant G2, gossip latency: a published metadata entry arrives at every reachable node within a time bound, and its version
-//! never decreases.
+//! Invariant G2, gossip latency: a published metadata entry arrives at every reachable node
+//! within a time bound, and its version never decreases.
 //!
 //! A view may lack a published version only within the bound. The time counts from the publication, or from when the
-//! nodes became mutually [reachable](reach), whichever is later. Entries published before their owner's last restart do not
-//! count.
+//! nodes became mutually [reachable](reach), whichever is later.
+//! Entries published before their owner's last restart do not count.
 //!
-//! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node resets its
-//! version counter, and its old entries may still be in transit.
+//! A version in a node's view must not decrease. The exception is a kill, start or replacement:
+//! a restarted node resets its version counter, and its old entries may still be in transit.
 //!
 //! Jepsen records a nemesis step twice. A fault counts from the first record, on the nodes that either record names.
-//! A repair counts from the last record. A failed fault counts in full, because it may have been applied in part. A failed
-//! repair does not count. After a heal op, nodes that it did not repair still count as down ([`crate::facts::healing`]).
+//! A repair counts from the last record. A failed fault counts in full,
+//! because it may have been applied in part. A failed repair does not count.
+//! After a heal op, nodes that it did not repair still count as down ([`crate::facts::healing`]).
 //!
 //! The same views show whether the failure detector declares a reachable node [dead](deaths).
 
@@ -41,8 +42,8 @@ type Published<'a> = BTreeMap<Fact<'a>, Vec<(i64, i64, usize)>>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) healthy: i64,
-    /// The bound while a node is down or a link is cut, when exchanges with that peer are wasted. Without this bound, `healthy`
-    /// applies throughout, and every repair restarts the timer for all nodes.
+    /// The bound while a node is down or a link is cut, when exchanges with that peer are wasted.
+    /// Without this bound, `healthy` applies throughout, and every repair restarts the timer for all nodes.
     pub(crate) degraded: Option<i64>,
 }
 
@@ -76,6 +77,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
     let mut last: BTreeMap<Name<'_>, (&Call<'_>, Versions<'_>)> = BTreeMap::new();
     let mut last_restart = None;
     let mut deaths = Deaths::new(facts);
+
     for view in facts.calls.iter().filter(|c| c.f() == "read-view" && c.ok()) {
         while let Some((at, op, completion)) = nemesis.next_if(|(at, ..)| *at < view.end()) {
             if may_restart(op) {
@@ -94,21 +96,24 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
                 reach.take(completion, op.time);
             }
         }
+
         let Some(reader) = view.input("node").map(name) else { continue };
         deaths.check(facts, view, &reader, &reach);
         let current = versions(view);
         outcome.has_compared |= published.keys().any(|(owner, _)| reach.since(owner, &reader).is_some());
-        late(facts, view, &reader, &current, &published, (&reach, stall), &mut outcome.late);
+        check_delays(facts, view, &reader, &current, &published, (&reach, stall), &mut outcome.late);
+
         if let Some((before, old)) = last.get(&reader)
             && last_restart.is_none_or(|at| at < before.at)
         {
             let is_settled = |owner: &Name<'_>| {
                 last_restart.is_none() || reach.since(owner, &reader).is_some_and(|at| at <= before.time())
             };
-            backwards(facts, view, (before.at, old), &current, &is_settled, &mut outcome.backwards);
+            check_version_order(facts, view, (before.at, old), &current, &is_settled, &mut outcome.backwards);
         }
         last.insert(reader, (view, current));
     }
+
     outcome.backwards.violations.extend(addresses::check(facts));
     Outcome { false_deaths: deaths.tally, ..outcome }
 }
@@ -131,7 +136,7 @@ fn published<'a>(facts: &Facts<'a>) -> Published<'a> {
 }
 
 /// Reports metadata entries that have not reached the view within the time bound.
-fn late<'a>(
+fn check_delays<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
     reader: &Name<'a>,
@@ -146,9 +151,11 @@ fn late<'a>(
         let seen = current.get(&(owner.clone(), key.clone())).copied().flatten().unwrap_or(i64::MIN);
         let unseen = &times[times.partition_point(|(version, ..)| *version <= seen)..];
         let started = reach.started(owner);
+
         // A view shows that gossip is fast only if it has a published version from another node.
         let has_arrived = owner != reader && unseen.len() < times.len();
         tally.count += u64::from(has_arrived);
+
         let Some(&(version, time, place)) = unseen.iter().find(|(_, time, _)| *time >= started) else { continue };
         let from = time.max(since);
         let age = asked.saturating_sub(from);
@@ -165,7 +172,7 @@ fn late<'a>(
     }
 }
 
-fn backwards<'a>(
+fn check_version_order<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
     (before, old): (usize, &Versions<'a>),

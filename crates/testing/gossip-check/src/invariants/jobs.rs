@@ -1,12 +1,13 @@
 //! Checks jobs: every good item is processed, and exactly the bad ones are reported as failed.
 //!
-//! A lost item or a wrong report violates invariant S4. A job that does not finish, or that gives up on a good item, violates
-//! invariant S6 (progress), because a machine that is starved of CPU can cause that too.
+//! A lost item or a wrong report violates invariant S4. A job that does not finish,
+//! or that gives up on a good item, violates invariant S6 (progress),
+//! because a machine that is starved of CPU can cause that too.
 //!
 //! A `:read-job` invocation lists a job's `:items`, and the `:bad` ones that no worker can process. Its completion adds
 //! `:processed`, `:failed`, the `:exit-code` that reported the outcome, and optionally `:exit-code-after-skip`. An item
-//! may be processed more than once. With `:results-exit-code`, `:processed` is the output of `run results`, which must have each item
-//! once, in input order.
+//! may be processed more than once. With `:results-exit-code`, `:processed` is the output of `run results`,
+//! which must have each item once, in input order.
 
 use std::collections::BTreeSet;
 
@@ -39,6 +40,7 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
         let error = call.completion.and_then(|op| op.error.as_ref());
         return vec![(S6, format!("the job's outcome could not be read: {}", error.unwrap_or(&Value::Nil)))];
     }
+
     let list = |key| call.output(key).and_then(Value::items).unwrap_or_default();
     let set = |key| list(key).iter().map(name).collect::<BTreeSet<Name<'_>>>();
     let [items, bad, processed, failed] = ["items", "bad", "processed", "failed"].map(set);
@@ -49,17 +51,20 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
         (S4, &bad - &failed, "failing items are not reported as failed"),
         (S6, &failed - &bad, "items are wrongly reported as failed"),
     ];
+
     let mut problems = Vec::new();
     for (invariant, items, description) in differences.into_iter().filter(|(_, items, _)| !items.is_empty()) {
         let examples: Vec<&str> = items.iter().take(MAX_EXAMPLES).map(AsRef::as_ref).collect();
         problems.push((invariant, format!("{} {description}, such as {}", items.len(), examples.join(", "))));
     }
+
     if failed.len() < list("failed").len() {
         problems.push((S4, "an item is reported as failed more than once".to_owned()));
     }
     if (call.output_int("exit-code") == Some(0)) != bad.is_empty() {
         problems.push((S4, format!("the exit code is wrong for a job with {} failing items", bad.len())));
     }
+
     if let Some(code) = call.output_int("results-exit-code") {
         let in_order = list("items").iter().filter(|item| processed.contains(&name(item)));
         if !in_order.eq(list("processed")) {
@@ -69,6 +74,7 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
             problems.push((S4, format!("`run results` exits with {code} for a job with {} failing items", bad.len())));
         }
     }
+
     if let Some(code) = call.output_int("exit-code-after-skip").filter(|code| *code != 0) {
         problems.push((S4, format!("the exit code is {code} after the failed items were skipped")));
     }

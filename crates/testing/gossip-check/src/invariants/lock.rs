@@ -1,9 +1,11 @@
-//! Checks a lock whose holders read and rewrite a shared set. The set's storage rejects a fence below one that it has seen.
+//! Checks a lock whose holders read and rewrite a shared set.
+//! The set's storage rejects a fence below one that it has seen.
 //!
-//! An `:update-set` adds an `:element`. Its completion has the holder's `:fence`, and the `:exit-code` of `gossipctl lock`. It fails
-//! with `not-locked` if the command did not run. If the storage rejected it, it fails with `stale-fence`, or with `overtaken` if
-//! `gossipctl` reported no loss of the lock. Its error is `unfinished` if `gossipctl` exited with 0 without the command's
-//! output. `:read-set` returns the `:elements` after all updates.
+//! An `:update-set` adds an `:element`. Its completion has the holder's `:fence`,
+//! and the `:exit-code` of `gossipctl lock`. It fails with `not-locked` if the command did not run.
+//! If the storage rejected it, it fails with `stale-fence`, or with `overtaken` if `gossipctl`
+//! reported no loss of the lock. Its error is `unfinished` if `gossipctl` exited with 0
+//! without the command's output. `:read-set` returns the `:elements` after all updates.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -101,8 +103,9 @@ fn elements(facts: &Facts<'_>, updates: &[&Call<'_>], read: &Call<'_>, tally: &m
     }
 }
 
-/// The update that most likely erased `victim`, by reading the set before its write and writing after it. One of the two
-/// has outlasted its lease: an older holder that ended after the victim, or else the victim itself.
+/// The update that most likely erased `victim`, by reading the set before its write and writing after it.
+/// One of the two has outlasted its lease: an older holder that ended after the victim,
+/// or else the victim itself.
 fn overwriting_update<'c, 'a>(updates: &[&'c Call<'a>], victim: &Call<'a>) -> Option<&'c Call<'a>> {
     let overlaps = |other: &&Call<'_>| other.at != victim.at && other.at < victim.end() && victim.at < position(other);
     let likelihood = |other: &&Call<'_>| {

@@ -1,7 +1,9 @@
-//! Checks a pool with real workers: each item has one owner at a time, cursors reach the next owner, and shares converge.
+//! Checks a pool with real workers: each item has one owner at a time, cursors reach the next owner,
+//! and shares converge.
 //!
-//! `:read-journal` returns the `:lines` that the commands have logged ([`journal`]). `:read-owners` lists the `:items` and the
-//! `:workers` that exist. It waits until they are balanced or its time is up, and returns the `:owners` as `[item worker]`.
+//! `:read-journal` returns the `:lines` that the commands have logged ([`journal`]).
+//! `:read-owners` lists the `:items` and the `:workers` that exist. It waits until they are balanced
+//! or its time is up, and returns the `:owners` as `[item worker]`.
 //! It also waits for a period in which no command starts, and returns the number of `:starts` in the last one.
 
 mod journal;

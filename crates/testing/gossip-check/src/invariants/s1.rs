@@ -1,11 +1,13 @@
-//! Invariant S1, lease exclusivity from the holders' point of view: no two workers rely on the same shard at the same time.
+//! Invariant S1, lease exclusivity from the holders' point of view:
+//! no two workers rely on the same shard at the same time.
 //!
-//! A holder relies on its lease from the response until `:believed-until`, or until it sends a request that ends the lease.
-//! Times are on the recorder's clock. A critical section is work done in that interval, and must not overlap another holder's
-//! section or interval. A section counts only up to its own `:believed-until`: later work is at the holder's risk.
+//! A holder relies on its lease from the response until `:believed-until`,
+//! or until it sends a request that ends the lease. Times are on the recorder's clock.
+//! A critical section is work done in that interval, and must not overlap another holder's section or interval.
+//! A section counts only up to its own `:believed-until`: later work is at the holder's risk.
 //!
-//! The check is skipped if clock rates exceeded the drift margin. The intervals may then overlap, and only the fence (invariant
-//! S2) protects the shard.
+//! The check is skipped if clock rates exceeded the drift margin.
+//! The intervals may then overlap, and only the fence (invariant S2) protects the shard.
 
 use crate::facts::Facts;
 use crate::facts::leases::Lease;

@@ -1,17 +1,17 @@
-//! Invariant S6, progress: after the faults end, every node serves requests and every shard can be driven to a terminal state
-//! within a time bound.
+//! Invariant S6, progress: after the faults end, every node serves requests
+//! and every shard can be driven to a terminal state within a time bound.
 //!
 //! The test run enforces the time bound. This check looks at the final reads:
 //!
-//! - Each node that was queried for a shard or run must respond at least once. "Not found" counts; views and stale reads
-//!   do not.
+//! - Each node that was queried for a shard or run must respond at least once.
+//!   "Not found" counts; views and stale reads do not.
 //! - Every shard in a final read must be terminal.
 //! - Every shard that a response mentioned before the last final read must be in a final read.
 //! - Every scan must finish.
 //! - Every job must finish, and must not give up on a good item ([`super::jobs`]).
 //!
-//! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see invariant
-//! S8).
+//! The third rule skips shards whose run may have been deleted,
+//! and shards that a final read reports as not found (see invariant S8).
 //!
 //! Nodes that still have faults are exempt ([`crate::facts::healing`]).
 

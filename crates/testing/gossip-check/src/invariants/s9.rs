@@ -1,9 +1,11 @@
-//! Invariant S9, scanned exactly once: the report of a distributed scan lists each file and each secret once, even if workers
-//! crashed.
+//! Invariant S9, scanned exactly once:
+//! the report of a distributed scan lists each file and each secret once, even if workers crashed.
 //!
-//! `:plant` lists each file's versions, and the secrets in each version. A file that changes during the scan may match any one
-//! version. The last successful `:read-report` lists what was scanned and found. The check counts files that were skipped or
-//! scanned twice, and secrets that were missed, reported twice, or reported but never planted.
+//! `:plant` lists each file's versions, and the secrets in each version.
+//! A file that changes during the scan may match any one version.
+//! The last successful `:read-report` lists what was scanned and found.
+//! The check counts files that were skipped or scanned twice, and secrets that were missed,
+//! reported twice, or reported but never planted.
 //!
 //! A finished scan without a complete report is a violation too, unless all nodes are exempt because faults remain
 //! ([`crate::facts::healing`]). A scan that did not finish violates invariant S6.
@@ -83,6 +85,7 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, [of_files, 
         let Some([file, place]) = pair.items() else { continue };
         *found.entry(name(file)).or_default().entry(name(place)).or_default() += 1;
     }
+
     let (mut wrong_files, mut wrong_secrets) = (Discrepancies::default(), Discrepancies::default());
     let files = planted.output("files").and_then(Value::as_map);
     for (file, versions) in files.into_iter().flat_map(|files| files.iter()) {
@@ -90,6 +93,7 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, [of_files, 
         let times = scanned.remove(&file).unwrap_or_default();
         wrong_files.add("never scanned", usize::from(times == 0), || file.to_string());
         wrong_files.add("scanned more than once", usize::from(times > 1), || file.to_string());
+
         let found = found.remove(&file).unwrap_or_default();
         of_files.count += 1;
         of_secrets.count += found.len() as u64;
@@ -100,12 +104,15 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, [of_files, 
             places.iter().for_each(|place| wrong_secrets.add(kind, 1, || format!("{file} {place}")));
         }
     }
+
+    // The planted files were removed above, so these were never planted.
     for (file, times) in scanned {
         wrong_files.add("scanned but never planted", times, || file.to_string());
     }
     for (file, places) in found {
         places.iter().for_each(|(place, times)| wrong_secrets.add("invented", *times, || format!("{file} {place}")));
     }
+
     for (discrepancies, tally) in [(wrong_files, of_files), (wrong_secrets, of_secrets)] {
         for (kind, (count, mut examples)) in discrepancies.0 {
             examples.sort_unstable();

@@ -1,7 +1,7 @@
 //! Measures availability, and checks invariants A1 to A5 and the errors of calls.
 
 use super::starvation::starved;
-use super::{Check, Doubt, Options, Validity, finish};
+use super::{Check, Doubt, Options, Validity};
 use crate::availability::health::Health;
 use crate::availability::{Availability, Writes};
 use crate::facts::Facts;
@@ -21,9 +21,10 @@ pub(super) fn check(
     let writes = Writes::new(&calls);
     let health = Health::new(facts.ops, &calls, options.election_time_ns);
     let measured = Availability::measure(&writes, &health);
-    let errors = of_errors(&calls, &health, options, is_replayed);
+    let errors = check_errors(&calls, &health, options, is_replayed);
+
     let unchecked = |why: &str| {
-        let checks = [A1, A2, A3, A4, A5].map(|id| finish(id, Tally::default(), false, Some(why.to_owned())));
+        let checks = [A1, A2, A3, A4, A5].map(|id| Check::new(id, Tally::default(), false, Some(why.to_owned())));
         checks.into_iter().chain(errors.clone()).collect()
     };
     let Some(nodes) = &options.availability_of else {
@@ -36,24 +37,26 @@ pub(super) fn check(
         // The harness failed, so there may be faults that the history does not show.
         return Ok((measured, unchecked("the faults were not healed")));
     }
+
     let starvation = &options.starvation;
     let observed = (&writes, &health);
     let mut checks = vec![
-        starvation.with_stalls(|stall| finish(A1, a1::check(facts, nodes, observed, stall), false, None)),
-        starvation.with_stalls(|stall| finish(A2, a2::check(facts, nodes, &health, stall), false, None)),
-        starvation.with_stalls(|stall| of_waits(a3::check(facts, nodes, &health, stall))),
-        starvation.with_stalls(|stall| finish(A4, a4::check(facts, nodes, &health, stall), false, None)),
+        starvation.with_stalls(|stall| Check::new(A1, a1::check(facts, nodes, observed, stall), false, None)),
+        starvation.with_stalls(|stall| Check::new(A2, a2::check(facts, nodes, &health, stall), false, None)),
+        starvation.with_stalls(|stall| check_waits(a3::check(facts, nodes, &health, stall))),
+        starvation.with_stalls(|stall| Check::new(A4, a4::check(facts, nodes, &health, stall), false, None)),
     ];
     if options.stable_leader {
-        checks.push(of_leader(a5::check(facts, &health, &options.delays), options.required.contains(&A5)));
+        checks.push(check_leader(a5::check(facts, &health, &options.delays), options.required.contains(&A5)));
     }
     checks.extend(errors);
+
     let longest_healthy_outage = a1::longest_healthy_outage(facts, nodes, observed);
     Ok((Availability { longest_healthy_outage, ..measured }, checks))
 }
 
 /// `None` if every error has a cause.
-fn of_errors(calls: &[Call<'_>], health: &Health<'_>, options: &Options, is_replayed: bool) -> Option<Check> {
+fn check_errors(calls: &[Call<'_>], health: &Health<'_>, options: &Options, is_replayed: bool) -> Option<Check> {
     if !options.checks_errors {
         return None;
     }
@@ -70,7 +73,7 @@ fn of_errors(calls: &[Call<'_>], health: &Health<'_>, options: &Options, is_repl
         unexplained.extend(errors::without_fault(calls, health, &|from, to| options.starvation.stall(from, to)));
         during_stalls = errors::without_fault(calls, health, &|_, _| 0);
     }
-    let mut check = finish(Errors, Tally::default(), true, None);
+    let mut check = Check::new(Errors, Tally::default(), true, None);
     if unexplained.is_empty() {
         check.add_doubt(Doubt::TooLittleEvidence, starved(during_stalls.first()?));
     } else {
@@ -79,8 +82,8 @@ fn of_errors(calls: &[Call<'_>], health: &Health<'_>, options: &Options, is_repl
     Some(check)
 }
 
-fn of_waits(a3::Outcome { tally, untested, failing }: a3::Outcome) -> Check {
-    let mut check = finish(A3, tally, false, None);
+fn check_waits(a3::Outcome { tally, untested, failing }: a3::Outcome) -> Check {
+    let mut check = Check::new(A3, tally, false, None);
     if !untested.is_empty() {
         check.add_doubt(Doubt::TooLittleEvidence, format!("waits for a {} are missing", untested.join(" or a ")));
     }
@@ -90,7 +93,7 @@ fn of_waits(a3::Outcome { tally, untested, failing }: a3::Outcome) -> Check {
     check
 }
 
-fn of_leader(a5::Outcome { tally, excused, has_long_transfer }: a5::Outcome, is_required: bool) -> Check {
+fn check_leader(a5::Outcome { tally, excused, has_long_transfer }: a5::Outcome, is_required: bool) -> Check {
     let doubt = if excused > 0 {
         Some(format!("elections that were not judged, because the machine was starved of CPU: {excused}"))
     } else if is_required && !has_long_transfer && tally.violations.is_empty() {
@@ -99,6 +102,6 @@ fn of_leader(a5::Outcome { tally, excused, has_long_transfer }: a5::Outcome, is_
         None
     };
     let at_best = if doubt.is_some() { Validity::Unknown } else { Validity::True };
-    let check = finish(A5, tally, is_required, doubt);
+    let check = Check::new(A5, tally, is_required, doubt);
     Check { validity: check.validity.max(at_best), ..check }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Check, Doubt, Validity, Verdict, Violation, finish};
+use super::{Check, Doubt, Validity, Verdict, Violation};
 use crate::findings::Tally;
 use crate::guarantees::Invariant;
 
@@ -61,7 +61,7 @@ impl Verdict {
             check.violations.push(violation);
             check.count = check.count.max(check.violations.len() as u64);
         } else {
-            self.checks.push(finish(id, Tally { count: 1, violations: vec![violation] }, true, None));
+            self.checks.push(Check::new(id, Tally { count: 1, violations: vec![violation] }, true, None));
             self.checks.sort_by_key(|check| check.id);
         }
         self.decide();

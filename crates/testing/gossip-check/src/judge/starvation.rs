@@ -29,7 +29,8 @@ impl Starvation {
 
     /// If starvation in the `window` before `time` can explain a missed deadline, returns `missed` with that reason.
     ///
-    /// The machine must have stalled for a quarter of the window, or of a shorter phase at its end. The deadlines have a larger margin.
+    /// The machine must have stalled for a quarter of the window, or of a shorter phase at its end.
+    /// The deadlines have a larger margin.
     pub fn explain(&self, missed: &str, time: i64, window: i64) -> Option<String> {
         let overlaps =
             |period: &RangeInclusive<i64>| *period.start() <= time && time.saturating_sub(window) <= *period.end();
@@ -45,8 +46,9 @@ impl Starvation {
         overlapping.map(|stall| to.min(*stall.end()).saturating_sub(from.max(*stall.start())).max(0)).sum()
     }
 
-    /// Runs a check that extends its bounds by the stall between two times. If it passes only because of a stall of more than
-    /// [`MAX_STALL_NS`], its result is unknown: the service may have stalled too.
+    /// Runs a check that extends its bounds by the stall between two times.
+    /// If it passes only because of a stall of more than [`MAX_STALL_NS`], its result is unknown:
+    /// the service may have stalled too.
     pub(super) fn with_stalls(&self, check: impl Fn(&Stall<'_>) -> Check) -> Check {
         let strict = check(&|from, to| self.stall(from, to).min(MAX_STALL_NS));
         let Some(first) = strict.violations.first() else { return strict };

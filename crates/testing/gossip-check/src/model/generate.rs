@@ -159,11 +159,13 @@ impl ModelService {
 /// In milliseconds on the lease clock.
 const LEASE_MS: u64 = 100;
 
-/// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not retried.
+/// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read.
+/// Lost calls are not retried.
 pub fn shards(shape: &Shape) -> Vec<Op> {
     let mut rng = Rng::new(shape.seed);
     let mut service = ModelService::default();
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);
+
     let root =
         |i| Root { shard: shard_name(i), range: Range { start: key(i, 0), end: key(i + 1, 0) }, metadata: [].into() };
     let register = Mutation::Register { shards: (0..shape.shards).map(root).collect(), start: true };
@@ -171,11 +173,13 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
         let op = Op::new(Process::Client(0), OpType::Invoke, mutation.name(), invocation(mutation, ops.len()), 0);
         ops.extend([op.clone(), service.complete(op).0]);
     }
+
     let all = shape.shards * shape.clients;
     let client = |i| Client { process: i as i64, shard: i / shape.clients, phase: Phase::Idle, held: None };
     let mut clients: Vec<Client> = (0..all).map(client).collect();
     let mut time = 0;
     let mut left = shape.operations;
+
     while ops.len() < 2 * shape.operations + 4 {
         time += 1_000_000 / shape.shards as i64;
         let client = &mut clients[rng.below(all as u64) as usize];
@@ -208,6 +212,7 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
             Phase::Applied { output, .. } => ops.push(Op { time, ..output }),
         }
     }
+
     number(&mut ops);
     ops
 }

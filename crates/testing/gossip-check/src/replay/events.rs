@@ -42,8 +42,8 @@ pub(super) struct Position {
 pub(super) enum Kind {
     /// The mutation took effect here. The response was lost, but a retry reported this entry.
     Effect,
-    /// A successful response, with the index of the entry in which the mutation took effect. The index is 0 if the service has
-    /// discarded it.
+    /// A successful response, with the index of the entry in which the mutation took effect.
+    /// The index is 0 if the service has discarded it.
     Answered(u64),
     Refused,
     Shard,
@@ -150,11 +150,13 @@ pub(super) fn events<'a>(calls: &'a [Call<'a>]) -> Result<Vec<Event<'a>>, Histor
                 unheard: None,
             })
         };
+
         for entry in unheard(call).unwrap_or_default() {
             let Some(index) = natural(entry.get("index")) else { continue };
             let clock = natural(entry.get("clock"));
             repeated.push(Event { to: i64::MAX, clock, unheard: Some(entry), ..event(index, Kind::Effect)? });
         }
+
         let Some((op, index)) = call.completion.and_then(|op| Some((op, place(op, "index")?))) else { continue };
         match (call.f(), call.ok()) {
             ("read-run", true) => {
@@ -174,6 +176,8 @@ pub(super) fn events<'a>(calls: &'a [Call<'a>]) -> Result<Vec<Event<'a>>, Histor
             }
         }
     }
+
+    // A retry reveals the entry of an earlier attempt. Add that entry only if no response has shown it.
     let mut known: HashSet<u64> = events.iter().filter(|e| !e.is_read()).map(|e| e.index).collect();
     events.extend(repeated.into_iter().filter(|event| known.insert(event.index)));
     events.sort_by_key(|event| (event.index, event.is_read(), event.from));

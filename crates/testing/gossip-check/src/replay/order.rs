@@ -40,27 +40,30 @@ pub(super) fn rollbacks(events: &[Event<'_>]) -> Vec<Rollback> {
 pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
     let mut found = Vec::new();
     let is_stale = |event: &Event<'_>| event.is_read() && event.call.output("stale").is_some_and(Value::is_truthy);
-    let mut latest: Option<&Event<'_>> = None;
-    let mut mutation: Option<&Event<'_>> = None;
+    let mut last_sent: Option<&Event<'_>> = None;
+    let mut last_mutation: Option<&Event<'_>> = None;
     let mut newest: Option<(u64, &Event<'_>)> = None;
     let mut slowest: Option<(f64, &Event<'_>)> = None;
+
     for event in events.iter().filter(|event| !is_stale(event)) {
-        if let Some(before) = latest.filter(|before| event.to < before.from) {
+        if let Some(before) = last_sent.filter(|before| event.to < before.from) {
             let id = if before.is_read() || event.is_read() { S8 } else { L };
             let what = format!("entry {} was answered before entry {} was requested", event.index, before.index);
             found.push(Broken::new(id, what, [before.call, event.call]));
         }
-        if latest.is_none_or(|before| event.from > before.from) {
-            latest = Some(event);
+        if last_sent.is_none_or(|before| event.from > before.from) {
+            last_sent = Some(event);
         }
+
         if event.is_read() {
             continue;
         }
-        if let Some(before) = mutation.filter(|before| before.index == event.index) {
+        if let Some(before) = last_mutation.filter(|before| before.index == event.index) {
             let what = format!("entry {} is in the responses to two different calls", event.index);
             found.push(Broken::new(L, what, [before.call, event.call]));
         }
-        mutation = Some(event);
+        last_mutation = Some(event);
+
         let Some(clock) = event.clock else { continue };
         if let Some((newest, before)) = newest.filter(|(newest, _)| clock < *newest) {
             let (from, to, by) = (before.index, event.index, (newest - clock) as f64 / 1e3);
@@ -68,6 +71,7 @@ pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
             found.push(Broken::new(S1, what, [before.call, event.call]));
         }
         newest = newest.filter(|(newest, _)| *newest > clock).or(Some((clock, event)));
+
         if !rates_are_sane {
             continue;
         }

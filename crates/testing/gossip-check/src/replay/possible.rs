@@ -137,11 +137,13 @@ impl<'a> Possible<'a> {
         let is_outdated =
             |mutation: &Mutation| matches!(mutation, Mutation::Write(held, _) if held.fence < lowest_fence);
         self.changes.retain(|open| !is_outdated(&open.request.mutation));
+
         let lease_ms = self.acquires.lease_ms.into_iter().chain(claims.lease_ms);
         let lease_ms = lease_ms.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
         if entries == 0 || (self.changes.is_empty() && lease_ms.is_none()) {
             return Ok(());
         }
+
         let window = Window { earliest: from.earliest, latest: to.latest, entries };
         // The result of `after_grants` covers any number of grants, so they need not be applied to it again.
         let mut reached: Vec<(State, bool)> = self.states.iter().map(|state| (state.clone(), true)).collect();
@@ -161,6 +163,7 @@ impl<'a> Possible<'a> {
             }
             next += 1;
         }
+
         self.set_states(reached.into_iter().map(|(state, _)| state));
         Ok(())
     }

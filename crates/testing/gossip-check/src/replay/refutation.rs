@@ -36,6 +36,7 @@ pub(super) fn refute<'a>(events: &'a [Event<'a>], logs: &'a HashMap<Id, RunLog<'
     let mut deletions = lost_deletions(logs);
     let mut highest_floor = 0;
     let mut progress = Progress::start("responses searched for violations", Some(events.len()));
+
     for (at, event) in events.iter().enumerate() {
         progress.update(at);
         let deletes = event.took_effect() && event.mutation() == Some(&Mutation::DeleteRun);
@@ -45,6 +46,7 @@ pub(super) fn refute<'a>(events: &'a [Event<'a>], logs: &'a HashMap<Id, RunLog<'
             }
             continue;
         }
+
         let may_have_lost_deletion = deletions.first().is_some_and(|open| open.after < event.index);
         let floor = if may_have_lost_deletion { u64::MAX } else { highest_floor };
         let doubts = runs.entry(event.run.clone()).or_insert_with(|| Doubts::new(logs.get(&event.run)));
@@ -53,6 +55,7 @@ pub(super) fn refute<'a>(events: &'a [Event<'a>], logs: &'a HashMap<Id, RunLog<'
         let suspect = step.suspect;
         highest_floor = highest_floor.max(doubts.highest_deleted_fence);
         service.commit();
+
         match outcome {
             Ok(()) => {
                 changes.note(event);

@@ -136,6 +136,7 @@ pub(super) fn by_run<'a>(calls: &[Call<'a>], events: &[Event<'a>]) -> Result<Has
     let mut runs: HashMap<Id, RunLog<'a>> = HashMap::new();
     let mut requests = Vec::new();
     let mut responses: HashMap<Request, Vec<&Event<'a>>> = HashMap::new();
+
     for call in calls.iter().filter(is_open).filter(|call| call.op_id().is_some()) {
         let request = request(call)?;
         runs.entry(request.run.clone()).or_insert_with(|| RunLog { kept_until: NEVER, ..RunLog::default() });
@@ -143,6 +144,7 @@ pub(super) fn by_run<'a>(calls: &[Call<'a>], events: &[Event<'a>]) -> Result<Has
             requests.push((call, request));
         }
     }
+
     for event in events {
         let Some(run) = runs.get_mut(&event.run) else { continue };
         run.add_event(event);
@@ -151,6 +153,7 @@ pub(super) fn by_run<'a>(calls: &[Call<'a>], events: &[Event<'a>]) -> Result<Has
         }
     }
     add_calls(&mut runs, calls, &completed);
+
     for (call, request) in requests.iter().filter(|(_, request)| responses[request].is_empty()) {
         let Some(run) = runs.get_mut(&request.run) else { continue };
         match call.shard() {
@@ -158,6 +161,7 @@ pub(super) fn by_run<'a>(calls: &[Call<'a>], events: &[Event<'a>]) -> Result<Has
             None => run.lost_claims += usize::from(call.f() == "claim"),
         }
     }
+
     for (call, request) in requests {
         let Some(run) = runs.get_mut(&request.run) else { continue };
         let (mut after, clock) = completed.before(call.time());
@@ -171,6 +175,7 @@ pub(super) fn by_run<'a>(calls: &[Call<'a>], events: &[Event<'a>]) -> Result<Has
             run.unanswered.push(open);
         }
     }
+
     runs.values_mut().for_each(|run| run.unanswered.sort_by_key(|open| open.after));
     Ok(runs)
 }

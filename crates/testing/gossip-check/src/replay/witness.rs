@@ -225,11 +225,13 @@ impl<'a> Witness<'a> {
             if self.trials_left == 0 {
                 break;
             }
+
             let at = open.just_before(event).at;
             let shard = self.granted_shard(open, suspect, at);
             if matches!(goal, Goal::Shard(_)) && shard.is_some() && shard.as_ref() != suspect {
                 continue;
             }
+
             let mut logged = Logged { claimed: shard.as_deref(), ..open.just_before(event) };
             if !matches!(self.service.expected(&logged), Expected::New) {
                 continue;
@@ -239,6 +241,7 @@ impl<'a> Witness<'a> {
                 let previous = self.service.shard(&event.run, shard).and_then(|shard| shard.lease.as_ref());
                 logged.at.now = open.clock.max(previous.map_or(0, |lease| lease.deadline)).min(at.latest);
             }
+
             self.trials_left -= 1;
             self.steps_left -= 1;
             let before = self.service.mark();

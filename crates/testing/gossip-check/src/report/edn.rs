@@ -18,6 +18,7 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
         (":schedule", Value::from(run.schedule_digest.as_str()).to_string()),
         (":reproduction", Value::from(run.repro.as_str()).to_string()),
     ];
+
     let diagnostics = &verdict.diagnostics;
     let of_harness = [&diagnostics.harness[..], &diagnostics.missing_evidence].concat();
     let unexplained = verdict.doubts(Doubt::Unexplained);
@@ -35,6 +36,7 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
             .longest_outage()
             .map(|outage| (":longest-outage-s", Value::from(outage.length() as f64 / 1e9).to_string())),
     );
+
     let invariants = verdict.checks.iter().filter(|check| check.id != Invariant::L);
     let checks: Vec<String> = invariants.map(|c| format!(":{} {}", c.id, check(c))).collect();
     lines.push((":checks", format!("{{{}}}", checks.join("\n          "))));
@@ -42,6 +44,7 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
     if !verdict.checkers.is_empty() {
         lines.push((":checkers", Value::Vec(verdict.checkers.iter().map(checker).collect()).to_string()));
     }
+
     let lines: Vec<String> = lines.into_iter().map(|(key, value)| format!("{key} {value}")).collect();
     format!("{{{}}}\n", lines.join("\n "))
 }

@@ -52,6 +52,7 @@ impl Failure<'_> {
 pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
     let single = |title: String, message, earliest| Failure { title, count: 1, message, earliest };
     let of_nodes = verdict.diagnostics.system.iter().map(|line| single("Node failures".to_owned(), &line[..], None));
+
     let mut violations: Vec<_> = verdict.violations().enumerate().collect();
     violations.sort_by_key(|(_, (_, violation))| (violation.ops.is_empty(), violation.time));
     let violations = violations.into_iter().map(|(number, (id, violation))| {
@@ -61,10 +62,12 @@ pub(super) fn failures(verdict: &Verdict) -> Vec<Failure<'_>> {
     let (consequences, violations): (Vec<_>, Vec<_>) =
         violations.into_iter().partition(|failure| follows_from_loss(verdict, failure));
     let consequences = consequences.iter().map(|_| single("Consequences".to_owned(), CONSEQUENCES, None));
+
     let others = verdict.checkers.iter().filter(|checker| checker.source != Source::Model);
     let of_checkers = others
         .filter(|checker| checker.validity == Validity::False)
         .map(|checker| single(format!("Checker {}", checker.name), &checker.detail, None));
+
     let mut failures: Vec<Failure<'_>> = Vec::new();
     let mut positions: HashMap<(String, String), usize> = HashMap::new();
     for failure in losses.into_iter().chain(consequences).chain(of_nodes).chain(violations).chain(of_checkers) {

@@ -1,5 +1,5 @@
-//! The report as a self-contained HTML page: what failed, a picture of the run, the checks, violation traces with the nodes' logs,
-//! a lease timeline for each shard, and latency and throughput plots.
+//! The report as a self-contained HTML page: what failed, a picture of the run, the checks,
+//! violation traces with the nodes' logs, a lease timeline for each shard, and latency and throughput plots.
 
 mod overview;
 mod plots;
@@ -46,14 +46,17 @@ type Found<'v> = Vec<(Invariant, &'v Violation)>;
 pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
     let facts = match Facts::new(ops, Some(verdict.rates_are_sane)) {
         Ok(facts) => facts,
+        // Show the part of an ill-formed history that precedes the error.
         Err(error) => return html(run, verdict, &ops[..ops.partition_point(|op| Some(op.index) < error.index)], logs),
     };
+
     let spans = spans(ops);
     let faults: Periods = spans.iter().map(|span| (span.from, span.to)).collect();
     let faults = faults.as_slice();
     let violations: Found<'_> = verdict.violations().collect();
     let failures = failures(verdict);
     let input = TimelineInput { facts: &facts, faults, violations: &violations };
+
     let mut page = head(run, verdict, ops);
     page.push_str(&what_failed(&failures, ops));
     page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));
@@ -62,6 +65,7 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> S
     page.push_str(&checkers(verdict));
     page.push_str(&articles(&failures, verdict, ops, logs));
     page.push_str(&remarks(verdict));
+
     page.push_str(
         "<h2>Leases</h2>\n<p class=soft>Colors identify workers, numbers are fences, shaded areas are faults, and triangles are \
          violations. Grant times are on the lease clock, mapped to real time using the responses.</p>\n",
@@ -73,6 +77,7 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> S
         let plot = plot.unwrap_or_else(|| "<p class=soft>No call received a response.</p>".to_owned());
         let _ = writeln!(page, "<h2>{title}</h2>\n{plot}");
     }
+
     let _ = writeln!(page, "<h2>Reproduction</h2>\n<pre>{}</pre>\n</body>\n</html>", escape(&run.repro));
     page
 }

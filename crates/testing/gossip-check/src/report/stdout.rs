@@ -1,7 +1,7 @@
 //! Standard output of the tools that print verdicts.
 //!
-//! `println!` panics when a reader such as `head` closes the pipe. The tool must keep running, so that its exit code still
-//! reports the verdict.
+//! `println!` panics when a reader such as `head` closes the pipe.
+//! The tool must keep running, so that its exit code still reports the verdict.
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Write, stdout};

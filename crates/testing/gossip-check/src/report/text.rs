@@ -181,7 +181,8 @@ fn all_violations(verdict: &Verdict) -> Vec<String> {
     title.into_iter().chain(verdict.violations().map(line)).collect()
 }
 
-/// Formats a client's op for a trace: time, operation, target, worker, main fields, log position and the node that answered.
+/// Formats a client's op for a trace:
+/// time, operation, target, worker, main fields, log position and the node that answered.
 pub(super) fn op_line(op: &Op) -> String {
     let mut line = format!("{:>9} {:<7} {}", seconds(op.time), format!(":{}", op.typ.name()), op.f);
     let target = ["shard", "run", "node", "scan"].iter().find_map(|key| op.value.some(key));
@@ -193,6 +194,7 @@ pub(super) fn op_line(op: &Op) -> String {
             let _ = write!(line, " {key}={value}");
         }
     }
+
     let (milliseconds, nanoseconds) = (1e3, 1e9);
     for (key, per_second) in [("granted", milliseconds), ("deadline", milliseconds), ("believed-until", nanoseconds)] {
         if let Some(time) = op.value.get(key).and_then(Value::as_i64) {
@@ -202,6 +204,7 @@ pub(super) fn op_line(op: &Op) -> String {
     if let Some(error) = &op.error {
         let _ = write!(line, " {error}");
     }
+
     let log = |key| op.ext.get("log")?.get(key)?.as_i64();
     let origin = [
         op.ext.get("node").filter(|node| !node.is_nil()).map(|node| format!("node {}", name(node))),

@@ -28,20 +28,23 @@ pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: Invariant, violat
     let chosen = |is_wanted: &dyn Fn(&Call<'_>) -> bool| -> Vec<Call<'a>> {
         all.iter().filter(|call| is_wanted(call)).copied().collect()
     };
+
     let named =
         chosen(&|call| [call.invoke].into_iter().chain(call.completion).any(|op| violation.ops.contains(&op.index)));
     let is_earlier = |call: &Call<'_>| call.ok() && Some(&call.invoke.index) < violation.ops.last();
     let grants = chosen(&|call| {
-        let is_under_it =
+        let uses_its_lease =
             |other: &Call<'_>| other.shard() == call.shard() && other.input("fence") == call.output("fence");
-        is_earlier(call) && is_grant(call.f()) && named.iter().any(is_under_it)
+        is_earlier(call) && is_grant(call.f()) && named.iter().any(uses_its_lease)
     });
     let creations = chosen(&|call| {
         is_earlier(call)
             && made(call).any(|(shard, _)| named.iter().any(|other| other.shard().as_ref() == Some(&shard)))
     });
+
     let limits = Limits { time: Duration::from_secs(1), ..Limits::default() };
     let options = Options { rates_are_sane: Some(verdict.rates_are_sane), limits, replay: false, ..Options::default() };
+    // Add context step by step, until the excerpt has the same violation on its own.
     let mut part = Vec::new();
     for more in [&named, &grants, &creations] {
         part.extend(more);

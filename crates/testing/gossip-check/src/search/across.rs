@@ -64,11 +64,13 @@ pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
     }
 }
 
-/// Root shards must not overlap. In each read of the run, the leaf shards must cover the roots exactly, and must be finished if
-/// the run has ended.
+/// Root shards must not overlap.
+/// In each read of the run, the leaf shards must cover the roots exactly,
+/// and must be finished if the run has ended.
 pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>, found: &mut Findings) {
     let mut broken =
         |id, what, call: &Call<'_>| found.broken.push(Broken::new(id, format!("run {run}: {what}"), [call]));
+
     let mut roots: HashMap<&str, &Range> = HashMap::new();
     // Ranges from unanswered registrations. `None` if they disagree.
     let mut lost: HashMap<&str, Option<&Range>> = HashMap::new();
@@ -85,6 +87,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
             broken(S4, "the registered root shards overlap or have an empty range", &operation.call);
         }
     }
+
     let status_of = |record: &Value| record.some("status").and_then(status);
     for call in calls.iter().filter(|call| call.f() == "read-run" && call.ok() && is_fresh(call)) {
         let observed = || records(call).map(|(_, record)| record);
@@ -92,6 +95,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
         if has_ended && observed().filter_map(status_of).any(|status| !status.is_over()) {
             broken(S3, "the run has ended, but one of its shards has not", call);
         }
+
         if observed().any(|record| record.get("start").is_none() || status_of(record).is_none()) {
             continue;
         }

@@ -1,7 +1,8 @@
-//! Merges the attempts of each request into one operation, and checks invariant S5: an op id has one effect and one response.
+//! Merges the attempts of each request into one operation, and checks invariant S5:
+//! an op id has one effect and one response.
 //!
-//! Invariant S5 holds only while the op id is in the service's op log. Evictions are not recorded, so the check tests whether an
-//! eviction was possible.
+//! Invariant S5 holds only while the op id is in the service's op log.
+//! Evictions are not recorded, so the check tests whether an eviction was possible.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
@@ -97,16 +98,18 @@ impl<'a> OpLog<'_, 'a> {
         ended.sort_by_key(|(call, _)| call.end());
         let mut operations: Vec<Operation<'a>> = Vec::new();
         for (call, mutation) in ended {
-            let is_it =
+            let is_same_operation =
                 |known: &&Operation<'_>| known.mutation == *mutation && (!call.ok() || agree(&known.call, call));
-            let known = operations.iter().find(is_it);
+            let known = operations.iter().find(is_same_operation);
             if let Some(last) = operations.iter().rfind(|known| known.is_answered) {
                 self.check_again(last, call, mutation, known.is_some(), found);
             }
+
             if call.failed() {
                 continue;
             }
             check_echo(call, found);
+
             let (from, is_answered) = match known {
                 None => {
                     let first = attempts.iter().find(|(other, same)| !other.failed() && same == mutation);
@@ -168,8 +171,9 @@ impl<'a> OpLog<'_, 'a> {
 
 /// The op ids that may have entered each shard's op log.
 struct OpLogSpans<'a> {
-    /// For each shard, the sorted positions at which op ids were first sent, and at which their last attempts ended. Unanswered
-    /// claims, which may belong to any shard, are under `None`.
+    /// For each shard, the sorted positions at which op ids were first sent,
+    /// and at which their last attempts ended.
+    /// Unanswered claims, which may belong to any shard, are under `None`.
     spans: HashMap<Option<Name<'a>>, [Vec<usize>; 2]>,
     /// The number of responses that a shard's op log is certain to keep.
     room: usize,

@@ -7,8 +7,8 @@ use crate::history::Call;
 use crate::service::Mismatch;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 
-/// A violation lists the last change before the wrong response, and at most this many other changes that are concurrent with that
-/// response's call.
+/// A violation lists the last change before the wrong response,
+/// and at most this many other changes that are concurrent with that response's call.
 const MOST_CONCURRENT: usize = 3;
 
 /// A model that can explain why it rejects a step.

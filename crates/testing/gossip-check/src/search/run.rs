@@ -90,12 +90,22 @@ struct Observations<'c, 'a> {
 }
 
 pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partition<'a, RunModel> {
-    let Recorded { run, calls, operations } = recorded;
-    let makers = || operations.iter().filter(|operation| is_run_maker(operation.call.f()));
-    let is_older =
-        makers().next().is_none() || operations.first().is_some_and(|first| first.mutation == Mutation::DeleteRun);
+    let Recorded { run, operations, .. } = recorded;
+    let is_created = operations.iter().any(|operation| is_run_maker(operation.call.f()));
+    let is_older = !is_created || operations.first().is_some_and(|first| first.mutation == Mutation::DeleteRun);
     let mut part = Partition::new(format!("run {run}"), RunModel { is_older });
+
+    add_unrecorded_creations(&mut part, recorded);
+    add_responses(&mut part, recorded, found);
+    part
+}
+
+/// Adds the creations of the run that may have happened without a response that shows them.
+fn add_unrecorded_creations<'a>(part: &mut Partition<'a, RunModel>, recorded: &Recorded<'a>) {
+    let Recorded { calls, operations, .. } = recorded;
+    let makers = || operations.iter().filter(|operation| is_run_maker(operation.call.f()));
     let create = || Step::Change(vec![Mutation::CreateRun { metadata: [].into() }]);
+
     if makers().next().is_none() {
         for deletion in operations.iter().filter(|operation| operation.mutation == Mutation::DeleteRun) {
             part.add(deletion.from, None, Step::Recreate, None);
@@ -104,11 +114,17 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         // Older histories do not record the run's creation.
         part.add(0, None, create(), None);
     }
-    // Deleting a run deletes its op log, so a delayed duplicate request can create the run again. So can the unrecorded create
-    // request that precedes a rejected registration.
+
+    // Deleting a run deletes its op log, so a delayed duplicate request can create the run again.
+    // So can the unrecorded create request that precedes a rejected registration.
     for late in calls.iter().filter(|call| !call.ok() && is_run_maker(call.f())) {
         part.add(late.at, Some(late), create(), None);
     }
+}
+
+/// Adds the changes of the run's status, and what the other responses imply about it.
+fn add_responses<'a>(part: &mut Partition<'a, RunModel>, recorded: &Recorded<'a>, found: &mut Findings) {
+    let Recorded { calls, operations, .. } = recorded;
     let mut seen: BTreeMap<&str, Observations<'_, 'a>> = BTreeMap::new();
     let mut see = |what, from: usize, call, fits: &dyn Fn(Option<Status>) -> bool| {
         let known =
@@ -117,6 +133,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         *first = std::cmp::min_by_key(*first, (from, call), |(_, call)| call.end());
         *last = std::cmp::max_by_key(*last, (from, call), |(from, _)| *from);
     };
+
     for operation @ Operation { mutation, from, call, is_answered } in operations {
         if mutation.shard().is_none() && !matches!(mutation, Mutation::Claim { .. }) {
             part.add(*from, Some(call), change(operation), is_answered.then_some(()));
@@ -127,7 +144,8 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
             see("worked on", *from, call, &|status| after(status, mutation).is_some());
         }
     }
-    let known = calls.iter().filter(|call| call.ok()).map(Call::end).min();
+
+    let first_success = calls.iter().filter(|call| call.ok()).map(Call::end).min();
     for call in calls {
         // A stale read may reflect any moment before its response.
         let from = if is_fresh(call) { call.at } else { 0 };
@@ -136,9 +154,9 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
             // A deletion's op id is retained after the run is deleted.
             (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
             (None, _) if !call.ok() => {}
-            // Release db78c04 ignored rejections before a run's first successful call, and its histories must keep their
-            // verdicts.
-            (Some(_), _) if known.is_none_or(|known| call.end() < known) => {}
+            // Release db78c04 ignored rejections before a run's first successful call,
+            // and its histories must keep their verdicts.
+            (Some(_), _) if first_success.is_none_or(|first| call.end() < first) => {}
             (None, "read-run") if call.output("status").is_some() => {
                 let observed = call.output("status").and_then(status);
                 see(observed.map_or("", Status::name), from, call, &|status| status.is_some() && status == observed);
@@ -149,12 +167,12 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
             _ => see("there", from, call, &|status| status.is_some()),
         }
     }
+
     for Observations { observed, ends } in seen.into_values() {
         for (from, call) in ends {
             part.add(from, Some(call), Step::Is(observed.clone()), Some(()));
         }
     }
-    part
 }
 
 fn change(operation: &Operation<'_>) -> Step {

@@ -131,6 +131,7 @@ impl State {
         // Assume the shortest lease. Only the response's deadline reveals its real length.
         let at = Moment { now, latest: u64::MAX, assume_live: true };
         let lease_ms = 1;
+
         let mut parts = Vec::new();
         match step {
             Step::Make(_) => unless(Some("shard-exists"))?,
@@ -161,6 +162,7 @@ impl State {
             Step::CompleteRun => unless((!shard.status.is_over()).then_some("run-unfinished"))?,
             Step::Read => {}
         }
+
         must(earliest <= now, S1, "the lease clock goes backwards")?;
         *clock = observed.granted.unwrap_or(*clock);
         if let Some((lease, deadline)) = shard.lease.as_mut().zip(observed.deadline) {

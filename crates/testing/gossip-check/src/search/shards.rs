@@ -1,5 +1,5 @@
-//! Distributes a run's operations to its shards. A split is also added to each child shard. Run termination, run reads and
-//! unanswered claims are added to every shard.
+//! Distributes a run's operations to its shards. A split is also added to each child shard.
+//! Run termination, run reads and unanswered claims are added to every shard.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -38,20 +38,24 @@ pub(super) fn parts<'a>(
             found.count += 1;
         }
     }
+
     // Iterate in reverse, so that the children's responses are known when their split is added.
     for operation in recorded.operations.iter().rev() {
         add_own(&mut parts, operation, clock, found);
         add_made(&mut parts, operation, facts);
     }
+
     parts.retain(|_, part| part.entries.iter().any(|entry| entry.answered.is_some()));
     add_missing_creations(&mut parts, recorded, facts);
     add_lost_grants(&mut parts, recorded, found);
+
     for end in recorded.operations.iter().filter(|operation| is_run_end(operation.call.f())) {
         let step = if end.mutation == Mutation::CompleteRun { Step::CompleteRun } else { Step::Cancel };
         for part in parts.values_mut() {
             part.add(end.from, Some(&end.call), step.clone(), end.is_answered.then(Observed::default));
         }
     }
+
     drop_unrecorded_tokens(&mut parts, recorded);
     parts.into_values().collect()
 }
@@ -153,8 +157,8 @@ fn add_missing_creations<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, fa
     }
 }
 
-/// Adds unanswered grants without a holder, so that the search treats them as interchangeable. A shard gets only as many as the
-/// gaps in its fences allow. Otherwise the search would try every subset.
+/// Adds unanswered grants without a holder, so that the search treats them as interchangeable.
+/// A shard gets only as many as the gaps in its fences allow. Otherwise the search would try every subset.
 fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &mut Findings) {
     let mut lost: HashMap<Option<&str>, Vec<(&Operation<'a>, &Id)>> = HashMap::new();
     for operation in recorded.operations.iter().filter(|operation| !operation.is_answered) {
@@ -162,12 +166,14 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
             lost.entry(operation.mutation.shard().map(|shard| &shard[..])).or_default().push((operation, worker));
         }
     }
+
     let claims = lost.remove(&None).unwrap_or_default();
     let mut claims_needed = 0;
     for (shard, part) in parts {
         let mut grants = lost.get(&Some(&shard[..])).cloned().unwrap_or_default();
         let unparks = part.entries.iter().filter(|entry| entry.input == Step::Unpark).count();
         claims_needed += unexplained_fences(part, true).saturating_sub(grants.len() + unparks).min(claims.len());
+
         grants.extend(&claims);
         grants.sort_by_key(|(grant, _)| grant.from);
         if let Some(possible_holders) = &mut part.model.possible_holders {
@@ -178,6 +184,7 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
             part.add(grant.from, Some(&grant.call), Step::Grant(Id::default()), None);
         }
     }
+
     if claims_needed > claims.len() {
         let message = format!(
             "run {}: the observed fences imply {claims_needed} unanswered claims, but the history has {}",
@@ -189,8 +196,8 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
     }
 }
 
-/// Counts a shard's fences that no answered call created. With `surely`, counts only fences that imply a grant or unpark;
-/// otherwise returns an upper bound.
+/// Counts a shard's fences that no answered call created.
+/// With `surely`, counts only fences that imply a grant or unpark; otherwise returns an upper bound.
 fn unexplained_fences(part: &ShardPart<'_>, surely: bool) -> usize {
     let fence = |entry: &Entry<Step, Observed>| match (&entry.input, &entry.output) {
         (_, None) if surely => None,

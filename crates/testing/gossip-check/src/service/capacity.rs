@@ -163,6 +163,7 @@ impl Run {
             | Mutation::CreatePool { .. }
             | Mutation::AddItems { .. } => false,
         };
+
         let can_wait = || self.has_level_4 && self.kind == Kind::Plain && self.leased(entry.at) > 0;
         fails.then(|| match mutation {
             Mutation::Acquire { .. } if can_wait() => "lease-held",

@@ -17,8 +17,8 @@ pub type Checked = Result<(), Mismatch>;
 /// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Response<'a> {
-    /// The response, and the index of the entry in which the mutation took effect. The index is 0 if the service has discarded
-    /// it.
+    /// The response, and the index of the entry in which the mutation took effect.
+    /// The index is 0 if the service has discarded it.
     Answer(&'a Value, u64),
     /// The same, for a caller that has the response in the model's own type.
     Typed(&'a Answer, u64),

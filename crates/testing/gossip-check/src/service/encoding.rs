@@ -75,6 +75,7 @@ impl Request {
         let leased = |value: Value, worker: &Id, lease_ms: u64| {
             value.with("worker", &worker[..]).with("lease-ms", number(lease_ms))
         };
+
         match &self.mutation {
             Mutation::CreateRun { metadata } => with_metadata(value, metadata),
             Mutation::Register { shards, start } => {
@@ -136,6 +137,7 @@ impl Mutation {
         let reason = || Id::from(value.some("reason").and_then(Value::name).unwrap_or_default());
         let write = |write| -> Read<Mutation> { Ok(Mutation::Write(held()?, write)) };
         let moved = || value.some("cursor").map(read_cursor);
+
         let mutation = match f {
             "create-run" => Mutation::CreateRun { metadata: read_bytes(value.get("metadata")) },
             "register" => {

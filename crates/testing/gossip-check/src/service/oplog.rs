@@ -10,7 +10,8 @@ pub(crate) const ANSWERS: usize = 64;
 pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 /// The number of responses that an item remembers.
 pub(super) const ITEM_ANSWERS: usize = 8;
-/// The number of op ids that are retained of a tenant's deletions, of a pool's additions and removals, and of quota changes.
+/// The number of op ids that are retained of a tenant's deletions, of a pool's additions and removals,
+/// and of quota changes.
 const RECENT_CHANGES: usize = 1_024;
 
 /// The latest requests of one kind, oldest first, each with the entry in which it took effect.

@@ -94,6 +94,7 @@ impl Run {
             Mutation::Lock { .. } => (Kind::Locks, 0),
             _ => return None,
         };
+
         Some(Run {
             kind,
             status: if kind == Kind::Plain { Status::Open } else { Status::Active },
@@ -172,6 +173,7 @@ impl Run {
         if !self.kind.accepts(&request.mutation) {
             return Expected::Refused(vec!["wrong-run-kind"]);
         }
+
         match (&request.mutation, named.flatten()) {
             (Mutation::Acquire { .. }, Some(shard)) => {
                 let refused = self.status.refuses(&request.mutation).or_else(|| shard.refuses_grant(entry.at));
@@ -219,6 +221,7 @@ impl Run {
             | Mutation::Lock { .. }) => self.change_pool(entry, mutation),
             mutation => self.on_run(entry, mutation),
         };
+
         self.op_log.remember(request, &answer, entry.index);
         if let Some(name) = request.mutation.shard()
             && self.shards.get(name).is_some_and(|shard| shard.status.is_over())

@@ -23,7 +23,8 @@ const INVALID: Refusal = "invalid-argument";
 const TOO_LARGE: Refusal = "limit-exceeded";
 
 impl Request {
-    /// All reasons why the request is malformed. The service may report any of them. The syntax of names is not checked.
+    /// All reasons why the request is malformed. The service may report any of them.
+    /// The syntax of names is not checked.
     pub fn malformed(&self) -> Vec<Refusal> {
         let mut faults = Faults::default();
         let is_on_locks = *self.run == *LOCKS;
@@ -32,6 +33,7 @@ impl Request {
             Mutation::Write(_, Write::Renew { .. } | Write::Release) => false,
             _ => is_on_locks,
         });
+
         match &self.mutation {
             Mutation::CreateRun { metadata } => faults.size(metadata.len(), METADATA),
             Mutation::Register { shards, .. } => {

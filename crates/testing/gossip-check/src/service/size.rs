@@ -97,6 +97,7 @@ impl Run {
             | Mutation::SetRunRetention { .. }
             | Mutation::JoinPool { .. } => 0,
         };
+
         (shards + if is_new { RUN + self.metadata_bytes } else { 0 }) as u64
     }
 }

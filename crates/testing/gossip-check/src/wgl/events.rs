@@ -1,5 +1,5 @@
-//! The history as a doubly linked list of invocations and responses in real-time order. Operations can be unlinked (lifted) and
-//! relinked in constant time, in LIFO order.
+//! The history as a doubly linked list of invocations and responses in real-time order.
+//! Operations can be unlinked (lifted) and relinked in constant time, in LIFO order.
 
 use super::Entry;
 
@@ -22,6 +22,7 @@ impl Events {
     pub(super) fn new<I, O>(entries: &[Entry<I, O>]) -> Self {
         let n = entries.len();
         assert!(n < u32::MAX as usize / 2, "too many operations");
+
         let mut order: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * n);
         for (i, entry) in entries.iter().enumerate() {
             order.push((entry.invoked, false, i));
@@ -32,6 +33,7 @@ impl Events {
         }
         // At equal times, invocations sort before responses, so those operations count as concurrent.
         order.sort_unstable();
+
         let mut events = Self {
             operations: n,
             next: vec![0; 2 * n + 1],
@@ -40,6 +42,7 @@ impl Events {
             unanswered: entries.iter().map(|e| e.answered.is_none()).collect(),
             answers: 0,
         };
+
         let mut last = events.head();
         for (_, is_answer, position) in order {
             events.link(last, position);

@@ -8,9 +8,9 @@ use hashbrown::HashTable;
 /// The id of an interned state.
 pub(super) type StateId = u32;
 
-/// The set of linearized operations. Completed operations are numbered in invocation order, so the bit set is all ones or all
-/// zeros outside a short window. Unanswered (open) operations are stored separately, because they would keep that window from
-/// advancing.
+/// The set of linearized operations. Completed operations are numbered in invocation order,
+/// so the bit set is all ones or all zeros outside a short window.
+/// Unanswered (open) operations are stored separately, because they would keep that window from advancing.
 #[derive(Debug)]
 pub(super) struct Linearized {
     answered: Vec<u64>,

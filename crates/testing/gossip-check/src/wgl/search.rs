@@ -26,8 +26,8 @@ struct Furthest {
 #[derive(Debug, Clone, Copy)]
 enum Bit {
     Answered(usize),
-    /// An unanswered operation's bit, and the bit of the previous identical operation, if any. Identical operations are only
-    /// tried in order.
+    /// An unanswered operation's bit, and the bit of the previous identical operation, if any.
+    /// Identical operations are only tried in order.
     Open(usize, Option<usize>),
 }
 
@@ -53,8 +53,8 @@ pub(super) struct Search<'a, M: Model> {
     memo: Memo<M::State>,
     state: StateId,
     path: Vec<Step>,
-    /// Unanswered operations that were never linearized and can no longer change the state. They are removed from the list, so
-    /// that scans skip them.
+    /// Unanswered operations that were never linearized and can no longer change the state.
+    /// They are removed from the list, so that scans skip them.
     aside: Vec<usize>,
     budget: Budget,
     furthest: Furthest,
@@ -121,16 +121,19 @@ impl<'a, M: Model> Search<'a, M> {
             self.aside.push(operation);
             return Ok(false);
         }
+
         if let Bit::Open(_, Some(previous_identical)) = self.bits[operation]
             && !self.linearized.has_open(previous_identical)
         {
             return Ok(false);
         }
+
         let Some(after) = self.model.step(before, &entry.input, entry.output.as_ref()) else { return Ok(false) };
         // Linearizing an unanswered operation that changes nothing cannot help.
         if is_open && after == *before {
             return Ok(false);
         }
+
         let after = self.memo.state_id(after);
         let spent = self.mark(operation, after)?;
         let is_new = self.memo.insert(&self.linearized, after);
@@ -139,6 +142,7 @@ impl<'a, M: Model> Search<'a, M> {
             self.unmark(&step);
             return Ok(false);
         }
+
         self.budget.memory(self.memo.bytes())?;
         self.path.push(step);
         self.state = after;
@@ -146,8 +150,8 @@ impl<'a, M: Model> Search<'a, M> {
         Ok(true)
     }
 
-    /// Marks the operation as linearized. Returns the bits of the unanswered operations that can have no effect from the new
-    /// state on.
+    /// Marks the operation as linearized.
+    /// Returns the bits of the unanswered operations that can have no effect from the new state on.
     fn mark(&mut self, operation: usize, after: StateId) -> Result<Vec<usize>, Exhausted> {
         let mut spent = Vec::new();
         match self.bits[operation] {

@@ -97,6 +97,7 @@ fn truncated_history_is_checked_up_to_its_end() {
         forms.push(wide[..wide.len() - 1].into());
         forms
     };
+
     for (lines, expected) in [(good(), Validity::Unknown), (bad(), Validity::False)] {
         for bytes in torn(lines) {
             let (ops, verdict) = checked(&bytes).unwrap();
@@ -105,6 +106,7 @@ fn truncated_history_is_checked_up_to_its_end() {
             assert!(verdict.diagnostics.missing_evidence[0].contains("is truncated"), "{content}");
         }
     }
+
     let many = grants(1).into_iter().chain((30..9000).map(|i| {
         format!("{{:process :nemesis, :type :info, :f :note, :value {}, :time {i}}}", i64::wrapping_mul(i, i << 40))
     }));

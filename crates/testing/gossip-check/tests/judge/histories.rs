@@ -76,8 +76,8 @@ fn an_error_names_the_line_of_the_file() {
     assert!(error.contains("line 4: :process 0 invokes :renew"), "{error}");
 }
 
-/// A bad history is named after the invariant that it violates. Each invariant with checks outside the model has at least five
-/// such histories.
+/// A bad history is named after the invariant that it violates.
+/// Each invariant with checks outside the model has at least five such histories.
 #[test]
 fn each_invariant_is_violated_by_histories_named_for_it() {
     let mut named: BTreeMap<String, usize> = BTreeMap::new();

@@ -32,6 +32,7 @@ fn history(seed: u64) -> Vec<Op> {
         sent: Vec::new(),
         grants: Vec::new(),
     };
+
     let root = |name: &str, start: &[u8], end: &[u8]| Root {
         shard: name.into(),
         range: Range { start: start.into(), end: end.into() },
@@ -41,6 +42,7 @@ fn history(seed: u64) -> Vec<Op> {
     load.call(Mutation::Register { shards: vec![root("a", &[], &[0x80]), root("b", &[0x80], &[])], start: true });
     load.call(Mutation::DeleteRun);
     load.sent.pop();
+
     for _ in 0..STEPS {
         let mutation = load.draw();
         let again = load.sent.choose(&mut load.random).cloned();
@@ -52,6 +54,7 @@ fn history(seed: u64) -> Vec<Op> {
             load.read();
         }
     }
+
     load.call(Mutation::CancelRun { reason: "enough".into() });
     load.call(Mutation::FailRun { reason: "too late".into() });
     load.read();

@@ -1,8 +1,9 @@
-//! The part of invariant A1 that concerns a slow leader: if a majority has fast disks, writes stop waiting for the leader's disk
-//! within 15 s.
+//! The part of invariant A1 that concerns a slow leader: if a majority has fast disks,
+//! writes stop waiting for the leader's disk within 15 s.
 //!
-//! Such a leader still acknowledges writes, so it need not cause an outage. A violation needs both signs: the node still leads,
-//! and most writes take as long as its syncs. Only time in which clients send writes and no other fault is active counts.
+//! Such a leader still acknowledges writes, so it need not cause an outage.
+//! A violation needs both signs: the node still leads, and most writes take as long as its syncs.
+//! Only time in which clients send writes and no other fault is active counts.
 
 use super::sending_time;
 use crate::availability::health::{Health, impairs};
@@ -35,17 +36,20 @@ pub(super) fn check(
     };
     let least_delay =
         MIN_DELAY.max(median_latency(writes.attempts.iter().filter(is_undisturbed)).saturating_mul(SLOWDOWN));
+
     // A single node has no other to hand over to.
     for span in faults.iter().filter(|_| nodes > 1) {
         let Some(delay) = span.sync_delay().filter(|delay| *delay >= least_delay) else { continue };
         let others = faults.iter().filter(|other| !std::ptr::eq(**other, *span) && other.overlaps(span.from, span.to));
         let alone_until = others.map(|other| other.from).fold(span.to, i64::min);
+
         for term in terms.iter().filter(|term| span.node.as_ref() == Some(&term.leader)) {
             let (from, to) = (span.from.max(term.from), alone_until.min(term.to));
             let later = &writes.attempts[writes.attempts.partition_point(|attempt| attempt.from < from)..];
             let begun = later.iter().take_while(|attempt| attempt.from < to);
             let sent: Vec<_> = begun.filter(|attempt| attempt.to < to).collect();
             let Some(last) = sent.iter().max_by_key(|attempt| attempt.to) else { continue };
+
             let bound = BOUND + health.election_time + stall(from, last.to);
             let latency = median_latency(sent.iter().copied().filter(|attempt| is_acknowledged_write(attempt.call)));
             tally.add((sending_time(&sent, from, last.to) > bound && latency >= delay).then(|| {

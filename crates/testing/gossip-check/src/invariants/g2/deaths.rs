@@ -1,8 +1,9 @@
 //! Counts the failure detector's false "dead" verdicts.
 //!
-//! A verdict is false if the reader could probe the node, directly or through one peer, for long enough to learn that it is
-//! alive. The node must also answer a later read, so that a crash is not mistaken for a false verdict. Consecutive views
-//! with the same verdict count once.
+//! A verdict is false if the reader could probe the node, directly or through one peer,
+//! for long enough to learn that it is alive. The node must also answer a later read,
+//! so that a crash is not mistaken for a false verdict.
+//! Consecutive views with the same verdict count once.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
 //! Tracks which nodes are mutually reachable, and since when.
 //!
-//! Two nodes are mutually reachable if messages can pass both ways, directly or through running nodes. After a fault ends, the
-//! nodes that it separated get twice the time bound, so that they can start and reconnect. Both need syncs after a restart, so
-//! a slow disk adds to that time.
+//! Two nodes are mutually reachable if messages can pass both ways, directly or through running nodes.
+//! After a fault ends, the nodes that it separated get twice the time bound, so that they can start
+//! and reconnect. Both need syncs after a restart, so a slow disk adds to that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ pub(super) struct Reachability<'a> {
     /// Nodes that were killed or removed.
     stopped: BTreeSet<Name<'a>>,
     paused: BTreeSet<Name<'a>>,
-    /// Nodes that were added again. A node's view lists the new member only once the Raft log has reached that node, which a
-    /// fault can prevent.
+    /// Nodes that were added again.
+    /// A node's view lists the new member only once the Raft log has reached that node, which a fault can prevent.
     joining: BTreeSet<Name<'a>>,
     /// When each node's process last started.
     started: BTreeMap<Name<'a>, i64>,
@@ -249,7 +249,8 @@ impl<'a> Reachability<'a> {
     pub(super) fn bound(&self, published: i64, from: i64) -> i64 {
         let Bounds { healthy, degraded } = self.bounds;
         let was_healthy = self.healthy_since.is_some_and(|since| since <= from);
-        // The time to reconnect counts towards the longer bound. The sum of both would exceed the duration of most faults.
+        // The time to reconnect counts towards the longer bound.
+        // The sum of both would exceed the duration of most faults.
         let reconnecting = from.saturating_sub(published).min(healthy);
         degraded.filter(|_| !was_healthy).map_or(healthy, |degraded| healthy.max(degraded - reconnecting))
     }

@@ -77,6 +77,7 @@ impl<'a> Journal<'a> {
                 _ => {}
             }
         }
+
         // The test ends with a planned move without faults.
         journal.comparisons.push((S6, (!journal.has_handoff).then(|| "no item of the pool was handed over".into())));
         journal.comparisons

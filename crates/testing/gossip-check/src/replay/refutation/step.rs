@@ -140,6 +140,7 @@ impl<'a> Step<'_, 'a> {
         if self.service.shard(run, name).is_none() {
             return Ok(check(self.service)?);
         }
+
         let states = self.possible(name)?.states.clone();
         let (fence, worker) = self.shown_lease(name, seen);
         let is_rejection = event.kind == Kind::Refused;
@@ -147,6 +148,7 @@ impl<'a> Step<'_, 'a> {
         let mut results = Vec::new();
         let mut fitting = None;
         let mut mismatches = Vec::new();
+
         for state in states {
             let mut variants = vec![state.nearest(fence, worker.as_deref())];
             if is_rejection {
@@ -172,15 +174,19 @@ impl<'a> Step<'_, 'a> {
                 self.service.roll_back(mark);
             }
         }
+
         let nearest = mismatches.into_iter().min_by_key(|(has_other_fence, _)| *has_other_fence);
         if let Some((_, why)) = nearest.filter(|_| results.is_empty()) {
             self.suspect = Some(name.clone());
             return Err(why.into());
         }
+
+        // Every trial was rolled back, so apply the mutation once more to keep its effect.
         if let Some(shard) = fitting.filter(|_| event.took_effect()) {
             self.service.set_shard(run, name, shard);
             check(self.service)?;
         }
+
         if !is_rejection || self.rejection_is_due_to_shards() {
             self.set_states(name, results);
         }

@@ -22,7 +22,8 @@ const BARS: usize = 200;
 /// Shorter outages are not highlighted, in nanoseconds.
 const SHORTEST_OUTAGE: i64 = 1_000_000_000;
 
-/// The style of a fault is that of its first effect in this list: row, CSS class and legend. Faults in different rows may overlap.
+/// The style of a fault is that of its first effect in this list: row, CSS class and legend.
+/// Faults in different rows may overlap.
 const STYLES: [(Effect, usize, &str, &str); 11] = [
     (Effect::RemovesNode, 0, "removed", "removed"),
     (Effect::LosesData, 0, "lost", "power loss"),
@@ -52,11 +53,13 @@ struct Picture {
 pub(super) fn overview(nodes: &[String], verdict: &Verdict, facts: &Facts<'_>, spans: &[Span<'_>]) -> String {
     let mut picture = Picture { svg: String::new(), scale: Scale::new(facts.ops), y: 4.0 };
     picture.violations(verdict);
+
     let terms = terms(facts.ops);
     let mut nodes: Vec<Name<'_>> = nodes.iter().map(Name::from).collect();
     let seen = spans.iter().filter_map(|span| span.node.clone()).chain(terms.iter().map(|term| term.leader.clone()));
     let unlisted: BTreeSet<Name<'_>> = seen.filter(|node| !nodes.contains(node)).collect();
     nodes.extend(unlisted);
+
     let rows: BTreeSet<usize> = spans.iter().filter(|span| span.node.is_some()).map(|span| style(span).0).collect();
     for node in &nodes {
         let top = picture.lane(node, ROW * (rows.len().max(1) + 1) as f64);
@@ -72,6 +75,7 @@ pub(super) fn overview(nodes: &[String], verdict: &Verdict, facts: &Facts<'_>, s
             picture.fault(span, top + ROW * (1 + rows.range(..style(span).0).count()) as f64);
         }
     }
+
     for (name, is_of_scanners) in [("workers", false), ("scanners", true)] {
         let is_own = |span: &&Span<'_>| span.has(&[Effect::DisruptsScanners]) == is_of_scanners;
         let own: Vec<&Span<'_>> = spans.iter().filter(|span| span.node.is_none()).filter(is_own).collect();
@@ -81,6 +85,7 @@ pub(super) fn overview(nodes: &[String], verdict: &Verdict, facts: &Facts<'_>, s
         }
     }
     picture.writes(verdict, facts);
+
     let Picture { mut svg, scale, y } = picture;
     scale.axis(&mut svg, y + 10.0);
     let unknown = if terms.is_empty() { " This history does not record the leader." } else { "" };
@@ -140,17 +145,20 @@ impl Picture {
             let title = format!("no write was acknowledged for {}", seconds(outage.length()));
             self.bar("outage", (outage.from, outage.to), (top, PLOT), &title);
         }
+
         let (start, end) = self.scale.range();
         let step = end.saturating_sub(start) / BARS as i64 + 1;
         let mut counts = [0u32; BARS];
         for time in facts.calls.iter().filter(|call| is_acknowledged_write(call)).filter_map(|call| call.end_time()) {
             counts[((time.saturating_sub(start) / step) as usize).min(BARS - 1)] += 1;
         }
+
         // The final phase is not rate-limited. A scale that fits it would flatten the rest of the run.
         let mut sorted: Vec<u32> = counts.into_iter().filter(|count| *count > 0).collect();
         sorted.sort_unstable();
         let Some(&highest) = sorted.last() else { return };
         let full = highest.min(sorted[sorted.len() * 9 / 10] * 3 / 2);
+
         let rate = |count: u32| f64::from(count) * 1e9 / step as f64;
         for (bar, &count) in (0..).zip(&counts).filter(|(_, count)| **count > 0) {
             let height = (PLOT * f64::from(count.min(full)) / f64::from(full)).max(1.0);
@@ -158,6 +166,7 @@ impl Picture {
             let title = format!("{:.0} writes per second at {}", rate(count), seconds(from));
             self.bar("writes", (from, from.saturating_add(step)), (top + PLOT - height, height), &title);
         }
+
         let (x, y) = (GUTTER - 4.0, top + 9.0);
         let _ = write!(
             self.svg,

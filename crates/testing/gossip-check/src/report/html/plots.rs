@@ -79,6 +79,7 @@ fn draw_latency<'a>(
 ) -> Result<(), DrawError<'a>> {
     let low = points.iter().map(|p| p.latency).min_by(f64::total_cmp).unwrap_or(0.1) * 0.8;
     let high = points.iter().map(|p| p.latency).max_by(f64::total_cmp).unwrap_or(1.0) * 1.25;
+
     area.fill(&WHITE)?;
     let mut chart = ChartBuilder::on(area)
         .margin(8)
@@ -93,6 +94,7 @@ fn draw_latency<'a>(
         .y_label_formatter(&|ms| format!("{ms:.1}"))
         .y_desc("latency, ms")
         .draw()?;
+
     let step = points.len().div_ceil(MAX_POINTS).max(1);
     for (end, (name, color)) in ENDS.iter().enumerate() {
         let own = points.iter().filter(|p| p.end == end).step_by(step);
@@ -101,6 +103,7 @@ fn draw_latency<'a>(
             .label(*name)
             .legend(|(x, y)| Circle::new((x + 8, y), 3, color.filled()));
     }
+
     for (share, color) in [(0.5, BLACK.mix(0.5)), (0.99, BLACK.mix(0.9))] {
         let line = quantiles(points, span, share);
         chart
@@ -145,6 +148,7 @@ fn draw_rate<'a>(
         counts[p.end][window(p.at, span)] += 1.0 / seconds;
     }
     let high = counts.iter().flatten().copied().max_by(f64::total_cmp).unwrap_or(1.0) * 1.1;
+
     area.fill(&WHITE)?;
     let mut chart = ChartBuilder::on(area)
         .margin(8)
@@ -158,6 +162,7 @@ fn draw_rate<'a>(
         .x_label_formatter(&|s| format!("{s:.1}s"))
         .y_desc("calls per second")
         .draw()?;
+
     for (counts, (name, color)) in counts.iter().zip(ENDS) {
         let line = counts.iter().enumerate().map(|(w, rate)| (middle(w, span), *rate));
         chart

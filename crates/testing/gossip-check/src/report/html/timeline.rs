@@ -1,4 +1,5 @@
-//! Each shard's timeline: leases as granted and as seen by their holders, with critical sections, faults and violations.
+//! Each shard's timeline: leases as granted and as seen by their holders,
+//! with critical sections, faults and violations.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -89,6 +90,7 @@ fn timeline(
     bars.extend(section_bars(input.facts, shard));
     let left_out = bars.len().saturating_sub(MAX_BARS);
     bars.truncate(MAX_BARS);
+
     let lanes = if bars.iter().any(|b| b.lane == 2) { 3 } else { 2 };
     let height = lane_top(lanes + 1);
     let mut svg = format!("<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">");
@@ -99,12 +101,14 @@ fn timeline(
     for (lane, name) in ["granted", "believed", "sections"].iter().enumerate().take(lanes) {
         let _ = write!(svg, "<text class=\"lane\" x=\"0\" y=\"{:.0}\">{name}</text>", lane_top(lane) + 12.0);
     }
+
     for bar in &bars {
         draw(&mut svg, bar, scale);
     }
     scale.axis(&mut svg, height - 4.0);
     scale.marks(&mut svg, violations_on(input, shard), 1.0);
     svg.push_str("</svg>");
+
     if left_out > 0 {
         let _ = write!(svg, "<p>{left_out} later bars are not drawn.</p>");
     }
