@@ -12,5 +12,5 @@ mod run;
 pub use cluster::{logs, machine};
 pub use faults::{hosts, power_loss, proxy, schedule};
 pub use load::{contract, gate, gossipctl, job, lock, pool, rate_limiter, scan, side_load, workload};
-pub use record::{clock, coverage, events, history_file, recorder, result, store};
+pub use record::{clock, coverage, events, finding, history_file, recorder, result, store};
 pub use run::{mutants, names, nemesis, node_load, progress, quiet, runner, spec, starvation, verdict};

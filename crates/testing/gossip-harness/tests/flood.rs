@@ -1,4 +1,5 @@
-//! Tests of the checks of `--flood`. An operator interferes with a real node, so that it responds as a faulty one would.
+//! Tests of the checks of `--flood`.
+//! An operator interferes with a real node, so that it responds as a faulty one would.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +16,7 @@ const CALLERS: usize = 4;
 struct Node {
     cluster: Cluster,
     operator: Client,
-    over: watch::Sender<bool>,
+    load_ended: watch::Sender<bool>,
     _logs: tempfile::TempDir,
 }
 
@@ -37,11 +38,12 @@ impl Node {
         };
         let cluster = Cluster::start(plan).await.expect("a node; `cargo test --workspace` builds gossip-worker");
         let operator = cluster.client().expect("a client").for_tenant(TENANT);
-        Node { cluster, operator, over: watch::channel(false).0, _logs: logs }
+        Node { cluster, operator, load_ended: watch::channel(false).0, _logs: logs }
     }
 
     async fn flood(&self) -> anyhow::Result<Flood> {
-        Flood::start(self.operator.endpoints(), None, CALLERS, Duration::from_secs(20), &self.over.subscribe()).await
+        Flood::start(self.operator.endpoints(), None, CALLERS, Duration::from_secs(20), &self.load_ended.subscribe())
+            .await
     }
 
     async fn set_quota(&self, bytes: u64) {
@@ -49,7 +51,8 @@ impl Node {
         self.operator.set_quotas(self.operator.op_id(), Some(TENANT), quota, None).await.expect("quotas");
     }
 
-    /// Waits until the holder has completed this many more shards. Each takes about as long as three calls of every caller.
+    /// Waits until the holder has completed this many more shards.
+    /// Each takes about as long as three calls of every caller.
     async fn await_shards(&self, more: u64) {
         let done = async || self.operator.get_run(HELD, Consistency::Stale).await.expect("a run").value.counts.done;
         let wanted = done().await + more;
@@ -63,7 +66,7 @@ impl Node {
 
     async fn finish(mut self, flood: Flood) -> Diagnostics {
         let mut diagnostics = Diagnostics::default();
-        self.over.send_replace(true);
+        self.load_ended.send_replace(true);
         flood.finish(true, &mut diagnostics).await;
         self.cluster.stop().await;
         diagnostics
@@ -99,7 +102,7 @@ async fn data_that_is_added_beyond_the_quota_is_a_failure() {
 #[tokio::test]
 async fn a_quota_that_is_lost_after_the_flood_is_a_failure() {
     let node = Node::start().await;
-    node.over.send_replace(true);
+    node.load_ended.send_replace(true);
     let flood = node.flood().await.expect("a full quota");
     node.set_quota(0).await;
     assert_has(&node.finish(flood).await.system, "after the load, a run was created beyond the quota");
@@ -132,7 +135,7 @@ async fn a_deletion_that_makes_no_room_is_a_failure() {
 #[tokio::test]
 async fn a_flood_that_did_not_run_cannot_pass() {
     let node = Node::start().await;
-    node.over.send_replace(true);
+    node.load_ended.send_replace(true);
     let flood = node.flood().await.expect("a full quota");
     let Diagnostics { system, missing_evidence, .. } = node.finish(flood).await;
     assert_eq!(system, [""; 0]);

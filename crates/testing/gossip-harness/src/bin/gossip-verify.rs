@@ -11,7 +11,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Raises the limit on open files, because a thousand workers and their proxies exceed the default. The nodes inherit it.
+/// Raises the limit on open files, because a thousand workers and their proxies exceed the default.
+/// The nodes inherit it.
 fn allow_many_files() {
     if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
         // The default limit is enough for most runs.

@@ -10,7 +10,8 @@ use super::refuse;
 use crate::faults::schedule::Nemesis;
 use crate::load::workload::Kind;
 
-/// Prints the names to standard output, where scripts read them. The description below each name goes to standard error.
+/// Prints the names to standard output, where scripts read them.
+/// The description below each name goes to standard error.
 pub(super) fn list() -> u8 {
     stdout::line("workloads (default nemesis):");
     for &kind in Kind::ALL {

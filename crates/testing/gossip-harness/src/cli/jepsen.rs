@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow};
 use gossip_check::guarantees::{Invariant, RULES};
 use gossip_check::history::{self, Op, Recording, Value};
-use gossip_check::judge::{Checker, Diagnostics, Doubt, Source, Starvation, Validity, Violation};
+use gossip_check::judge::{Checker, Diagnostics, Doubt, Source, Starvation, Validity, Verdict, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 use serde::de::DeserializeOwned;
@@ -40,6 +40,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
     if let Some(mutant) = spec.mutant.as_ref().filter(|mutant| !mutants::can_plant_in_jepsen(mutant)) {
         return refuse(&format!("--mutant {mutant}: only `gossip-verify test` can plant this bug"));
     }
+
     let run = Run::new(spec.clone());
     let or_nil = |number: Option<String>| number.unwrap_or_else(|| "nil".into());
     let planner = spec.named_planner();
@@ -48,6 +49,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
     let large_writes: Vec<u64> = run.schedule().narrowest_links().into_iter().flat_map(large_writes::sizes).collect();
     let quiet_phase = format!("{{:tries {} :interval-ms {}}}", quiet::TRIES, quiet::INTERVAL.as_millis());
     let is_tuned = spec.planner.tests_limits() && spec.settings.is_none();
+
     let lines = [
         format!(
             "{{:workload {:?} :nemesis {:?} :seed {} :lease-ms {} :digest {:?}",
@@ -151,6 +153,12 @@ pub(super) const NOTE: &str = "run.edn";
 struct RunMetadata(Value);
 
 impl RunMetadata {
+    fn read(folder: &Path) -> Result<Self> {
+        let path = folder.join(NOTE);
+        let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        Ok(RunMetadata(text.parse().map_err(|error| anyhow!("{}: {error}", path.display()))?))
+    }
+
     fn get(&self, key: &str) -> Result<&Value> {
         self.0.some(key).with_context(|| format!("{NOTE}: :{key} is missing"))
     }
@@ -178,6 +186,11 @@ impl RunMetadata {
 
     fn flag(&self, key: &str) -> bool {
         self.0.some(key).is_some_and(Value::is_truthy)
+    }
+
+    /// When the history's clock started, in milliseconds since 1970.
+    fn zero_ms(&self) -> u64 {
+        self.number("zero-ms").unwrap_or(0)
     }
 
     fn conditions(&self, folder: &Folder) -> Result<Conditions> {
@@ -248,47 +261,77 @@ impl RunMetadata {
     }
 }
 
-/// Checks the history in a folder, adds the other checkers' findings from `run.edn`, and writes the reports, `verdict.edn` and
-/// `result.json`.
+/// Checks the history in a folder, adds the other checkers' findings from `run.edn`,
+/// and writes the reports, `verdict.edn` and `result.json`.
 ///
-/// A run that crashed has `:crash` in its run.edn, and may have no history. Its verdict is a failure if there is evidence of a
-/// bug in the service, and unknown otherwise.
+/// A run that crashed has `:crash` in its run.edn, and may have no history.
+/// Its verdict is a failure if there is evidence of a bug in the service, and unknown otherwise.
 pub(super) fn judge(path: &Path) -> Result<u8> {
-    let note_path = path.join(NOTE);
-    let note = fs::read_to_string(&note_path).with_context(|| format!("reading {}", note_path.display()))?;
-    let note = RunMetadata(note.parse().map_err(|error| anyhow!("{}: {error}", note_path.display()))?);
+    let metadata = RunMetadata::read(path)?;
     let folder = Folder::open(path)?;
-    let workload = note.text("workload")?;
-    let nemesis = note.text("nemesis")?;
-    let has_crashed = note.optional_text("crash")?.is_some();
+    let recording = read_history(&metadata, &folder)?;
+    let ops = &recording.ops;
+
+    let (verdict, failed_checkers) = decide(&metadata, &folder, &recording)?;
+    verdict.ensure_conclusive()?;
+
+    let info = run_info(&metadata, &folder, ops)?;
+    let violated_by_checker = metadata.violated_by_checker();
+    let result = RunResult { violated_by_checker, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
+    write_reports(&metadata, &folder, &info, &verdict, ops, result)?;
+    Ok(verdict.validity.exit_code())
+}
+
+fn read_history(metadata: &RunMetadata, folder: &Folder) -> Result<Recording> {
+    let has_crashed = metadata.optional_text("crash")?.is_some();
     let history = folder.file("history.edn");
     let mut recording = if has_crashed && !history.exists() { Recording::default() } else { history::load(&history)? };
     if has_crashed && !recording.ops.is_empty() {
         recording.truncated.get_or_insert_with(|| "the run crashed".into());
     }
-    let ops = &recording.ops;
-    let nodes = note.texts("nodes");
+    Ok(recording)
+}
+
+/// Returns the verdict of all checkers together, and the names of those that failed.
+fn decide(metadata: &RunMetadata, folder: &Folder, recording: &Recording) -> Result<(Verdict, Vec<String>)> {
+    let workload = metadata.text("workload")?;
+    let nemesis = metadata.text("nemesis")?;
+    let nodes = metadata.texts("nodes");
     // A workload or nemesis that exists only in Clojure names another one whose pass criteria apply.
-    let criteria_of = note.optional_text("criteria")?;
-    let planned_as = note.optional_text("planned-as")?;
+    let criteria_of = metadata.optional_text("criteria")?;
+    let planned_as = metadata.optional_text("planned-as")?;
     let criteria = Criteria {
         workload: options::workload(criteria_of.as_ref().unwrap_or(&workload)).map_err(anyhow::Error::msg)?,
         nemesis: options::nemeses(planned_as.as_ref().unwrap_or(&nemesis)).map_err(anyhow::Error::msg)?,
         nodes: &nodes,
-        conditions: &note.conditions(&folder)?,
-        zero_ms: note.number("zero-ms").unwrap_or(0),
+        conditions: &metadata.conditions(folder)?,
+        zero_ms: metadata.zero_ms(),
     };
-    let mut diagnostics = note.diagnostics()?;
-    let mut found = criteria.judge(&recording, &mut diagnostics);
-    let mut checkers = note.checkers()?;
+
+    let mut diagnostics = metadata.diagnostics()?;
+    let mut found = criteria.judge(recording, &mut diagnostics);
+
+    let mut checkers = metadata.checkers()?;
     // Taken before the other checkers' findings are merged into the verdict.
     let own = [found.own_checker()];
     let failed_checkers = result::failed_checkers(&[&checkers[..], &own].concat(), &diagnostics.system);
     if !checkers.is_empty() {
         checkers.extend(own);
     }
+
     let starvation = criteria.conditions.starvation(criteria.zero_ms);
-    for other in note.items("found") {
+    add_clojure_findings(metadata, &recording.ops, &starvation, &mut found, &mut diagnostics);
+    Ok((found.with_checkers(checkers).with_diagnostics(diagnostics), failed_checkers))
+}
+
+fn add_clojure_findings(
+    metadata: &RunMetadata,
+    ops: &[Op],
+    starvation: &Starvation,
+    found: &mut Verdict,
+    diagnostics: &mut Diagnostics,
+) {
+    for other in metadata.items("found") {
         let (id, violation) = finding(other, ops);
         let excuse = starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS);
         let message = format!("{id}: {}", violation.message);
@@ -299,47 +342,59 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
             (None, _) => found.add_violation(Invariant::Workload, Violation { message, ..violation }),
         }
     }
-    let verdict = found.with_checkers(checkers).with_diagnostics(diagnostics);
-    verdict.ensure_conclusive()?;
-    let info = RunInfo {
+}
+
+fn run_info(metadata: &RunMetadata, folder: &Folder, ops: &[Op]) -> Result<RunInfo> {
+    Ok(RunInfo {
         title: "JEPSEN REPORT".into(),
         tier: Some("Jepsen".into()),
-        workload,
-        nemesis,
-        nodes: nodes.clone(),
+        workload: metadata.text("workload")?,
+        nemesis: metadata.text("nemesis")?,
+        nodes: metadata.texts("nodes"),
         duration_s: ops.last().map_or(0.0, |op| op.time as f64 / 1e9),
-        concurrency: note.number("concurrency")?.try_into()?,
-        seed: note.number("seed")?,
-        schedule_digest: note.text("digest")?,
-        repro: note.text("command")?,
+        concurrency: metadata.number("concurrency")?.try_into()?,
+        seed: metadata.number("seed")?,
+        schedule_digest: metadata.text("digest")?,
+        repro: metadata.text("command")?,
         build: folder.build(),
-        folder: note.optional_text("folder")?,
+        folder: metadata.optional_text("folder")?,
         stored: true,
-    };
-    let violated_by_checker = note.violated_by_checker();
-    let result = RunResult { violated_by_checker, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
-    let zero = UNIX_EPOCH + Duration::from_millis(criteria.zero_ms);
+    })
+}
+
+fn write_reports(
+    metadata: &RunMetadata,
+    folder: &Folder,
+    info: &RunInfo,
+    verdict: &Verdict,
+    ops: &[Op],
+    result: RunResult,
+) -> Result<()> {
+    let zero = UNIX_EPOCH + Duration::from_millis(metadata.zero_ms());
     let log = |node: &String| {
         let lines = logs::timed_lines(&folder.file(node).join("gossip-worker.log"), zero);
         NodeLog { node: node.clone(), lines: lines.unwrap_or_else(|error| vec![(0, format!("{error:#}"))]) }
     };
     let logs: Vec<NodeLog> = info.nodes.iter().map(log).collect();
-    let report = text(&info, &verdict, ops);
+
+    let report = text(info, verdict, ops);
     // Printed first, so that a full disk cannot prevent the verdict from being reported.
     stdout::text(&report);
+
     // The result file belongs to the command that ran the test. By now, it may hold the result of a later run.
     let was_judged = folder.file("verdict.edn").exists();
-    let result_file = note.text("result-file").ok().filter(|_| !was_judged);
+    let result_file = metadata.text("result-file").ok().filter(|_| !was_judged);
+
     folder.keep_original_reports()?;
     folder.write("report.txt", &report)?;
-    folder.write("verdict.edn", &results_edn(&info, &verdict))?;
+    folder.write("verdict.edn", &results_edn(info, verdict))?;
     folder.write(result::FILE, &result.to_json()?)?;
-    folder.write("report.html", &html(&info, &verdict, ops, &logs))?;
+    folder.write("report.html", &html(info, verdict, ops, &logs))?;
     if let Some(file) = result_file {
-        let copy = RunResult { folder: Some(note.text("folder")?.into()), ..result };
+        let copy = RunResult { folder: Some(metadata.text("folder")?.into()), ..result };
         fs::write(&file, copy.to_json()?).with_context(|| format!("writing {file}"))?;
     }
-    Ok(verdict.validity.exit_code())
+    Ok(())
 }
 
 /// Reads another checker's finding, `{:id "S1" :message "..." :at [3 8]}`. The id may also be a keyword.

@@ -129,8 +129,8 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     let mut specs = Vec::new();
     for workload in workloads {
         for &nemesis in &nemeses {
-            // Each workload and nemesis pair has its own random stream, so its seeds do not depend on which other pairs are
-            // selected.
+            // Each workload and nemesis pair has its own random stream,
+            // so its seeds do not depend on which other pairs are selected.
             let mut seeds = Stream::new(master, &format!("{}-{}", workload.name(), nemesis.name()));
             for _ in 0..args.test_count {
                 specs.push(args.common.spec(workload, nemesis, seeds.below(1 << 31))?);
@@ -172,6 +172,7 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
     let total = specs.len();
     let mut tasks = JoinSet::new();
     let mut planned = HashMap::new();
+
     for (number, spec) in specs.into_iter().enumerate() {
         let permits = Arc::clone(&permits);
         let stop = stop.clone();
@@ -188,6 +189,7 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
         });
         planned.insert(task.id(), (number, spec));
     }
+
     let mut rows = Rows::new();
     while let Some(done) = tasks.join_next_with_id().await {
         let (id, end, seconds) = match done {
@@ -195,6 +197,7 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
             // A run in which the harness panicked still gets a row.
             Err(error) => (error.id(), Err(format!("the run panicked: {error}")), 0.0),
         };
+
         let Some((number, spec)) = planned.remove(&id) else { continue };
         let row = Row { spec, end, seconds };
         stdout::line(format_args!(
@@ -210,6 +213,7 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
         rows.insert(number, row);
         summary.write(&rows);
     }
+
     assert_eq!(rows.len(), total, "a run is missing from the table");
     rows
 }
@@ -246,6 +250,7 @@ impl Summary {
             let _ = write!(text, ", {} not run yet", self.total - rows.len());
         }
         text += "\n\n";
+
         text += "| workload | nemesis | seed | verdict | seconds | why, results |\n|---|---|---|---|---|---|\n";
         for row in rows.values() {
             let folder = row.end.as_ref().map_or(PathBuf::new(), |outcome| outcome.folder.clone());
@@ -285,6 +290,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
         let known: Vec<&str> = mutants::ALL.iter().map(|row| row.name).collect();
         return Ok(refuse(&format!("--only {name}: no such bug\n  valid: {}", known.join(", "))));
     }
+
     let wanted = |row: &&Planted| {
         (args.only.is_empty() || args.only.iter().any(|name| name == row.name)) && (!args.quick || row.always)
     };
@@ -292,6 +298,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     if bugs.is_empty() {
         return Ok(refuse("--quick excludes every bug that --only selects"));
     }
+
     let mut results = Vec::new();
     let write = |results: &[serde_json::Value]| {
         write_result(args.result_file.as_deref(), &json!({ "planned": bugs.len(), "mutants": results }))
@@ -299,6 +306,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     if let Err(line) = bugs.iter().try_for_each(|bug| spec(bug, args, 0)?.probe()).and_then(|()| write(&results)) {
         return Ok(refuse(&line));
     }
+
     let stop = stop_signal()?;
     stdout::line("| mutant | workload | nemesis | caught by | seed | seconds |\n|---|---|---|---|---|---|");
     let mut worst = Validity::True;
@@ -311,6 +319,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
             (bug, found, unknown_runs, begun.elapsed().as_secs_f64())
         })
     };
+
     let mut searches = stream::iter(bugs.iter().copied()).map(start).buffer_unordered(args.jobs.into());
     while let Some(finished) = searches.next().await {
         let (bug, (search, seed), unknown_runs, seconds) = finished?;
@@ -322,6 +331,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
             Search::Unknown(why) => (Validity::Unknown, format!("unknown: {why}"), Default::default(), why),
         };
         worst = worst.max(validity);
+
         let Planted { name, workload, nemesis, .. } = bug;
         stdout::line(format_args!(
             "| {name} | {} | {} | {cell} | {seed} | {seconds:.0} |",
@@ -366,6 +376,7 @@ async fn search(
         Ok(spec) => spec,
         Err(line) => return (Search::Unknown(line), 0),
     };
+
     let with_seed = |seed| Spec { seed, ..spec.clone() };
     let mut stream = Stream::new(1, row.name);
     let candidates = row.failing_seed.into_iter().chain(std::iter::repeat_with(|| stream.below(1 << 31)));
@@ -374,6 +385,7 @@ async fn search(
     if seeds.is_empty() {
         return (Search::Unknown(mutants::NO_USEFUL_SEED.into()), 0);
     }
+
     let mut seed = 0;
     let mut harness_error = None;
     for &next in seeds.iter().take_while(|_| !*stop.borrow()) {
@@ -395,6 +407,7 @@ async fn search(
             }
         }
     }
+
     let interrupted = stop.borrow().then(|| "interrupted".to_owned());
     let undecided = if unknown_runs.len() == seeds.len() { unknown_runs.last().cloned() } else { None };
     (interrupted.or(harness_error).or(undecided).map_or(Search::Missed, Search::Unknown), seed)

@@ -15,8 +15,8 @@ pub use crate::run::names::{nemeses, nemesis, workload};
 use crate::run::spec::{MAX_TIME_LIMIT_S, Replay};
 pub use crate::run::spec::{Spec, quoted};
 
-/// `GOSSIP_WORKER`, the former name of `GOSSIP_VERIFY_WORKER`. For `gossipctl` it holds a worker id, so it counts here only if it
-/// is a path or the name of a program.
+/// `GOSSIP_WORKER`, the former name of `GOSSIP_VERIFY_WORKER`.
+/// For `gossipctl` it holds a worker id, so it counts here only if it is a path or the name of a program.
 static LEGACY_WORKER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     let value = PathBuf::from(std::env::var_os("GOSSIP_WORKER").filter(|value| !value.is_empty())?);
     let search_path = std::env::var_os("PATH").unwrap_or_default();
@@ -34,7 +34,8 @@ pub struct RunArgs {
     /// The workload to run; see `gossip-verify list`
     #[arg(long, short = 'w', env = "GOSSIP_VERIFY_WORKLOAD", default_value = "lease-exclusivity")]
     pub workload: String,
-    /// The faults to inject; a list such as kill,partition alternates them, unless --overlap is set [default: depends on the workload]
+    /// The faults to inject; a list such as kill,partition alternates them, unless --overlap is set
+    /// [default: depends on the workload]
     #[arg(long, env = "GOSSIP_VERIFY_NEMESIS")]
     pub nemesis: Option<String>,
     #[command(flatten)]
@@ -76,7 +77,8 @@ pub struct CommonArgs {
     /// Make some faults last 45 s, long enough for log compaction and failure detection to occur
     #[arg(long)]
     pub long_faults: bool,
-    /// The planner version; 4 adds longer faults and more limits. Use 1 for a `combined` seed that names none [default: 4 for `combined`, else 3]
+    /// The planner version; 4 adds longer faults and more limits. Use 1 for a `combined` seed that names none
+    /// [default: 4 for `combined`, else 3]
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..=i64::from(Planner::NEWEST)))]
     pub planner: Option<u32>,
     /// Inject the faults of this schedule.edn instead of planning them
@@ -88,7 +90,8 @@ pub struct CommonArgs {
     /// The names by which --schedule refers to the nodes [default: n1, n2, ...]
     #[arg(long, hide = true, value_delimiter = ',')]
     pub node_names: Option<Vec<String>>,
-    /// Plant this bug in every node or scanner; most need a gossip-worker or gossip-scan built with the feature `mutants`
+    /// Plant this bug in every node or scanner;
+    /// most need a gossip-worker or gossip-scan built with the feature `mutants`
     #[arg(long)]
     pub mutant: Option<String>,
     /// The node's binary [default: gossip-worker next to this program]
@@ -152,6 +155,7 @@ impl CommonArgs {
         let nodes = self.nodes.as_ref().map_or(nemesis.default_nodes(), Nodes::count);
         // Released lines with a stored schedule name no planner either.
         let planned = if self.schedule.is_some() { Nemesis::None } else { nemesis };
+
         let spec = Spec {
             workload,
             nemesis,
@@ -178,6 +182,7 @@ impl CommonArgs {
             settings: self.settings.get_or_init(|| self.read_settings()).clone()?,
             store: self.store.clone(),
         };
+
         spec.check()?;
         Ok(spec)
     }

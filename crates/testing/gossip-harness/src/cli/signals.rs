@@ -10,8 +10,8 @@ use super::CRASH;
 /// Signals within this interval count as one, because `timeout` and some shells send the same signal twice.
 const SAME: Duration = Duration::from_millis(300);
 
-/// Returns a flag that becomes true at the first Ctrl-C or SIGTERM, or when the terminal is closed. A second Ctrl-C or SIGTERM
-/// ends the process at once.
+/// Returns a flag that becomes true at the first Ctrl-C or SIGTERM, or when the terminal is closed.
+/// A second Ctrl-C or SIGTERM ends the process at once.
 pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
     let (stop, stopped) = watch::channel(false);
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -80,8 +80,8 @@ async fn index(State(store): State<PathBuf>) -> Html<String> {
     ))
 }
 
-/// The entry for a run, with links to its files, unless the run recorded nothing. A run without a report is in progress or was
-/// interrupted.
+/// The entry for a run, with links to its files, unless the run recorded nothing.
+/// A run without a report is in progress or was interrupted.
 fn row(run: &Path, path: &str) -> Option<String> {
     let entries = std::fs::read_dir(run).into_iter().flatten().flatten();
     let mut files: Vec<String> =

@@ -13,7 +13,8 @@ use super::process::Environment;
 pub(super) struct Certs(pub(super) PathBuf);
 
 impl Certs {
-    /// Creates certificates for `nodes`, an operator and callers with fewer rights, using the `gossipctl` next to this program.
+    /// Creates certificates for `nodes`, an operator and callers with fewer rights,
+    /// using the `gossipctl` next to this program.
     pub(super) fn make(folder: PathBuf, nodes: &[&str]) -> Result<Certs> {
         std::fs::create_dir(&folder).with_context(|| format!("creating {}", folder.display()))?;
         let gossipctl =

@@ -18,8 +18,9 @@ pub struct Damaged {
     pub is_live: bool,
 }
 
-/// Damages one file. `damage` also selects the file: first one of the folder's top-level entries, so that small files are hit as
-/// often as large ones, and then the largest file in that entry. With `only_live`, it selects among those that the node needs.
+/// Damages one file. `damage` also selects the file: first one of the folder's top-level entries,
+/// so that small files are hit as often as large ones, and then the largest file in that entry.
+/// With `only_live`, it selects among those that the node needs.
 ///
 /// # Errors
 /// There is no file, or it cannot be written.

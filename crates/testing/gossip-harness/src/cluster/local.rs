@@ -34,7 +34,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct NodeEnded {
     what: String,
     /// The resource that was exhausted on the machine, if any.
-    pub lack: Option<String>,
+    pub resource_shortage: Option<String>,
 }
 
 /// Nodes were running, but did not serve in time.
@@ -90,8 +90,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the node is removed from the group, or about to be. Such a node exits on its own, and only [`Cluster::grow`]
-    /// restarts it.
+    /// Whether the node is removed from the group, or about to be.
+    /// Such a node exits on its own, and only [`Cluster::grow`] restarts it.
     fn is_out(&self) -> bool {
         self.membership != Membership::Member
     }
@@ -122,7 +122,7 @@ pub struct Cluster {
     /// The resources that the nodes depend on.
     pub machine: Machine,
     /// The resource that was exhausted on the machine when a node exited.
-    lack: Option<String>,
+    resource_shortage: Option<String>,
     // Deleted when the cluster is dropped.
     folder: tempfile::TempDir,
 }
@@ -147,20 +147,24 @@ impl Cluster {
         let watchdog = Arc::new(Watchdog::start()?);
         watchdog.remove_with_us(folder.path());
         let machine = Machine::now(vec![folder.path().to_owned(), plan.logs.clone()]);
+
         let ports =
             (0..plan.nodes).map(|_| Port::take().context("cannot reserve a port")).collect::<Result<Vec<_>>>()?;
         let real: Vec<SocketAddr> = ports.iter().map(|port| (Ipv4Addr::LOCALHOST, port.number()).into()).collect();
         let wiring = Wiring::open(&real, true, true).await?;
         let points = Points::new(folder.path().join("points"));
+
         let node = |(number, port): (usize, Port)| -> Result<Node> {
             let name = node_name(number);
             let address = wiring.client_via(number).context("every node has a client link")?;
             let log = plan.logs.join(format!("{name}.log"));
             let binary = plan.older.as_ref().unwrap_or(&plan.binary).clone();
             let mut process = Process::new(name.clone(), binary, Vec::new(), log, Arc::clone(&watchdog));
+
             let own = folder.path().join(&name);
             let disk = plan.records_syncs.then(|| Disk::create(&own)).transpose()?;
             let data = disk.as_ref().map_or(own, |disk| disk.root().join("data"));
+
             let metrics_port = Port::take().context("cannot reserve a port")?;
             let mut environment =
                 vec![("GOSSIP_METRICS_LISTEN", format!("127.0.0.1:{}", metrics_port.number()).into())];
@@ -168,10 +172,12 @@ impl Cluster {
             environment.extend(plan.fault_points.then(|| ("GOSSIP_FAULT_POINTS", points.folder.clone())));
             environment.extend(disk.iter().flat_map(|disk| disk.environment(plan.mutant.as_deref())));
             process.set_environment(environment);
+
             let clock = folder.path().join(format!("{name}.clock"));
             Ok(Node { name, address, process, port, metrics_port, data, disk, clock, membership: Membership::Member })
         };
         let nodes = ports.into_iter().enumerate().map(node).collect::<Result<Vec<_>>>()?;
+
         let addresses = real.iter().map(SocketAddr::to_string).collect();
         let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
         let certs = plan.tls.then(|| Certs::make(folder.path().join("certs"), &names)).transpose()?;
@@ -180,6 +186,7 @@ impl Cluster {
         let deadline = Duration::from_secs(5);
         let options = Options { attempt, deadline, ..Options::default() };
         let client = Client::lazy_tls(addresses, options, tls.clone())?;
+
         let deaths = Vec::new();
         let mut cluster = Cluster {
             nodes,
@@ -194,18 +201,24 @@ impl Cluster {
             changes: Vec::new(),
             deaths,
             machine,
-            lack: None,
+            resource_shortage: None,
             folder,
         };
-        let founders = cluster.founders();
-        for number in 0..cluster.nodes.len() {
-            cluster.restore(number, &founders).await?;
-            let arguments = cluster.arguments(number, &["--peers", &founders]);
-            cluster.nodes[number].process.set_arguments(arguments);
-            cluster.nodes[number].process.start()?;
-        }
+
+        cluster.start_founders().await?;
         cluster.serving(START_TIMEOUT).await?;
         Ok(cluster)
+    }
+
+    async fn start_founders(&mut self) -> Result<()> {
+        let founders = self.founders();
+        for number in 0..self.nodes.len() {
+            self.restore(number, &founders).await?;
+            let arguments = self.arguments(number, &["--peers", &founders]);
+            self.nodes[number].process.set_arguments(arguments);
+            self.nodes[number].process.start()?;
+        }
+        Ok(())
     }
 
     /// The configuration for a second, similar cluster, which is restored from `backup` and has no faults.
@@ -231,6 +244,7 @@ impl Cluster {
         let via: Vec<_> = (0..self.nodes.len())
             .filter_map(|to| Some(format!("{}={}", self.nodes[to].name, self.wiring.via(number, to)?)))
             .collect();
+
         let mut arguments: Vec<String> = [
             "--id",
             &node.name,
@@ -248,6 +262,7 @@ impl Cluster {
         ]
         .map(str::to_owned)
         .to_vec();
+
         if !via.is_empty() {
             arguments.extend(["--peer-via".to_owned(), via.join(",")]);
         }
@@ -291,7 +306,7 @@ impl Cluster {
             if let Some(node) = self.nodes.iter_mut().find_map(|node| (!node.process.is_up()).then_some(&node.name)) {
                 let death = self.deaths.iter().rfind(|death| death.starts_with(&format!("{node} ")));
                 let what = death.cloned().unwrap_or_else(|| format!("{node} is not running"));
-                return Err(NodeEnded { what, lack: self.lack.clone() }.into());
+                return Err(NodeEnded { what, resource_shortage: self.resource_shortage.clone() }.into());
             }
             let late = self.not_ready().await;
             if late.is_empty() {
@@ -299,8 +314,9 @@ impl Cluster {
             }
             if start.elapsed() > limit {
                 let late = describe_unready(&late);
-                self.lack = self.lack.take().or_else(|| self.machine.lack(false));
-                let why = self.lack.as_ref().map(|lack| format!(" ({lack})")).unwrap_or_default();
+                self.resource_shortage =
+                    self.resource_shortage.take().or_else(|| self.machine.resource_shortage(false));
+                let why = self.resource_shortage.as_ref().map(|shortage| format!(" ({shortage})")).unwrap_or_default();
                 bail!(NotServing(format!("not serving within {limit:?}: {late}{why}")));
             }
             sleep(Duration::from_millis(50)).await;
@@ -326,17 +342,17 @@ impl Cluster {
         for node in &mut self.nodes {
             // A removed node is expected to exit. If it panics, its log shows that.
             let Some(death) = node.process.take_death().filter(|_| !node.is_out()) else { continue };
-            if self.lack.is_none() {
-                self.lack = self.machine.lack(death.ends_with("(SIGKILL)"));
+            if self.resource_shortage.is_none() {
+                self.resource_shortage = self.machine.resource_shortage(death.ends_with("(SIGKILL)"));
             }
             self.deaths.push(death);
         }
     }
 
     /// The resource that was exhausted on the machine when a node exited unexpectedly.
-    pub fn lack(&mut self) -> Option<String> {
+    pub fn resource_shortage(&mut self) -> Option<String> {
         self.note_deaths();
-        self.lack.clone()
+        self.resource_shortage.clone()
     }
 
     /// The nodes that exited unexpectedly.

@@ -22,8 +22,8 @@ pub fn note_damage(path: &Path, what: &str) -> Result<()> {
     written.with_context(|| format!("writing {}", path.display()))
 }
 
-/// The first panics and errors in a log, with line numbers, and their total count. After deliberate damage, errors of the
-/// database are expected until a process has opened its store.
+/// The first panics and errors in a log, with line numbers, and their total count.
+/// After deliberate damage, errors of the database are expected until a process has opened its store.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -80,7 +80,8 @@ fn is_bad(line: &str) -> bool {
     line.split_whitespace().take(2).any(|word| word == "ERROR")
 }
 
-/// The lines of a JSON log, with their nanoseconds since `origin`. A line without a timestamp gets that of the previous line.
+/// The lines of a JSON log, with their nanoseconds since `origin`.
+/// A line without a timestamp gets that of the previous line.
 ///
 /// # Errors
 /// When the file cannot be read.

@@ -18,9 +18,10 @@ impl Machine {
         Machine { folders, oom_kills: oom_kills() }
     }
 
-    /// Describes a resource that has run out since the state was recorded. Memory counts only if a node `was_killed`. Each folder
-    /// is tested with a write, so that quotas and reserved space count too.
-    pub fn lack(&self, was_killed: bool) -> Option<String> {
+    /// Describes a resource that has run out since the state was recorded.
+    /// Memory counts only if a node `was_killed`.
+    /// Each folder is tested with a write, so that quotas and reserved space count too.
+    pub fn resource_shortage(&self, was_killed: bool) -> Option<String> {
         if was_killed && oom_kills() > self.oom_kills {
             return Some("the kernel killed processes because it ran out of memory".into());
         }
@@ -56,9 +57,10 @@ mod tests {
     #[test]
     fn an_unwritable_folder_is_named_and_a_writable_one_is_unchanged() {
         let folder = tempfile::tempdir().unwrap();
-        assert_eq!(Machine::now(vec![folder.path().into()]).lack(true), None);
+        assert_eq!(Machine::now(vec![folder.path().into()]).resource_shortage(true), None);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
-        let lack = Machine::now(vec![folder.path().into(), "/proc".into()]).lack(false).unwrap();
-        assert!(lack.starts_with("/proc cannot be written"), "{lack}");
+        let resource_shortage =
+            Machine::now(vec![folder.path().into(), "/proc".into()]).resource_shortage(false).unwrap();
+        assert!(resource_shortage.starts_with("/proc cannot be written"), "{resource_shortage}");
     }
 }

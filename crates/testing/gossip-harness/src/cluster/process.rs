@@ -170,7 +170,8 @@ impl Process {
         self.wait(Duration::from_secs(10)).await
     }
 
-    /// Waits for an expected exit. Returns the exit code and the last log message, or `None` if the process is still running.
+    /// Waits for an expected exit.
+    /// Returns the exit code and the last log message, or `None` if the process is still running.
     pub async fn ended(&mut self, limit: Duration) -> Option<(Option<i32>, String)> {
         let status = self.wait(limit).await.ok()?;
         Some((status.code(), logs::last_message(&self.log, self.log_from).unwrap_or_default()))

@@ -1,4 +1,5 @@
-//! The nodes' internal sizes and limits, chosen at random from the seed. Small values let a short run reach rare code paths.
+//! The nodes' internal sizes and limits, chosen at random from the seed.
+//! Small values let a short run reach rare code paths.
 
 use std::fmt;
 

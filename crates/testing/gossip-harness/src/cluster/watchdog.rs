@@ -1,7 +1,8 @@
 //! Kills the child processes and removes the temporary folder, even if the harness is killed.
 //!
-//! A shell in its own process group reads process ids from a pipe. The kernel closes the pipe when the harness exits, and the shell
-//! then sends SIGKILL to the remaining processes. That also ends a paused process, which could not notice the exit itself.
+//! A shell in its own process group reads process ids from a pipe.
+//! The kernel closes the pipe when the harness exits, and the shell then sends SIGKILL to the remaining processes.
+//! That also ends a paused process, which could not notice the exit itself.
 //!
 //! A faulty `gossipctl` may leave commands behind, in sessions of their own. An inherited variable identifies them.
 
@@ -148,6 +149,7 @@ mod tests {
             watchdog.add(child.id());
         }
         watchdog.remove(gone.id());
+
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("a name with blanks");
         std::fs::create_dir(&data).unwrap();
@@ -157,12 +159,14 @@ mod tests {
         }
         drop(watchdog);
         assert!(!data.exists() && folder.path().exists());
+
         let other_folder = folder.path().join("kept");
         let watchdog = Watchdog::start().unwrap();
         std::fs::create_dir(&other_folder).unwrap();
         watchdog.remove_with_us(&folder.path().join("kept\nand more"));
         drop(watchdog);
         assert!(other_folder.exists(), "a folder matching only a prefix must be kept");
+
         use std::os::unix::process::ExitStatusExt;
         assert_eq!(left.wait().unwrap().signal(), Some(9));
         assert_eq!(other.wait().unwrap().signal(), Some(9));

@@ -51,8 +51,9 @@ impl Wiring {
         self.clients.clone()
     }
 
-    /// Applies a fault to the connections that `from` opens to `to` wherever `cut(from, to)` says so, and repairs all others. A node
-    /// sends its messages only over connections that it opened, so a one-way cut leaves the other direction working.
+    /// Applies a fault to the connections that `from` opens to `to` wherever `cut(from, to)` says so,
+    /// and repairs all others. A node sends its messages only over connections that it opened,
+    /// so a one-way cut leaves the other direction working.
     pub fn set_peers(&self, way: LinkState, cut: impl Fn(usize, usize) -> bool) {
         for (&(from, to), link) in &self.peers {
             link.set(Rule::both(if cut(from, to) { way } else { LinkState::Pass }));

@@ -1,4 +1,5 @@
-//! A directory that loses everything unsynced when its power is cut, including directory entries. Its syncs can also be delayed.
+//! A directory that loses everything unsynced when its power is cut, including directory entries.
+//! Its syncs can also be delayed.
 //!
 //! The programs under test are unmodified production binaries. They run with `preload.c`, which records what they
 //! sync. This needs no root.

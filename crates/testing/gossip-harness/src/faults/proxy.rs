@@ -1,7 +1,7 @@
 //! A TCP proxy for one directed link. It can drop, cut, delay and throttle traffic, and counts the effects.
 //!
-//! The proxy runs in user space, so it needs no privileges. A TCP stream cannot continue after losing bytes, so such a connection
-//! is reset when the link is restored, as if it had timed out.
+//! The proxy runs in user space, so it needs no privileges. A TCP stream cannot continue after losing bytes,
+//! so such a connection is reset when the link is restored, as if it had timed out.
 
 mod bandwidth;
 mod pump;
@@ -193,11 +193,13 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
         swallow(near, &mut rule, counters).await;
         return;
     }
+
     let dialled = tokio::time::timeout(Duration::from_secs(2), TcpStream::connect(target)).await;
     let Ok(Ok(far)) = dialled else { return };
     // Disables Nagle's algorithm, which would delay small messages.
     let _ = near.set_nodelay(true);
     let _ = far.set_nodelay(true);
+
     let (near_in, near_out) = near.into_split();
     let (far_in, far_out) = far.into_split();
     let data_loss = DataLoss::default();
@@ -210,6 +212,7 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
             Either::Left((Ended::Broken, _)) | Either::Right((Ended::Broken, _)) => {}
         }
     };
+
     tokio::select! {
         () = both => {}
         () = close.notified() => { Counters::add(&counters.torn, 1); }

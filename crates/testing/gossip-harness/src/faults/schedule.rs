@@ -1,7 +1,7 @@
 //! The fault schedule: a list of (offset, action, nodes) that depends only on the seed.
 //!
-//! The leader is not known in advance, so a step may target [`FaultTarget::Leader`]. The history records the actual target, and the
-//! schedule specifies a fallback for when there is no leader.
+//! The leader is not known in advance, so a step may target [`FaultTarget::Leader`].
+//! The history records the actual target, and the schedule specifies a fallback for when there is no leader.
 
 mod build;
 mod edn;
@@ -288,7 +288,8 @@ impl Schedule {
         self.steps.retain(|step| !step.action.begins() || number.next().is_some_and(|number| kept.contains(&number)));
     }
 
-    /// A short hash of the schedule and of `intents`, the workload's planned operations. Runs with the same digest have the same plan.
+    /// A short hash of the schedule and of `intents`, the workload's planned operations.
+    /// Runs with the same digest have the same plan.
     pub fn digest(&self, intents: &str) -> String {
         let hash = Sha256::new().chain_update(self.to_edn()).chain_update(intents).finalize();
         hex::encode(&hash[..8])

@@ -1,8 +1,9 @@
-//! The contract load. It runs beside every workload, and calls every RPC with values at the boundaries of the limits and of the
-//! current state.
+//! The contract load. It runs beside every workload,
+//! and calls every RPC with values at the boundaries of the limits and of the current state.
 //!
-//! It makes one call at a time, in tenants of its own, so the checker's model predicts every response exactly. After a call with
-//! an unknown outcome it abandons that tenant. It uses gRPC directly, because a client would repeat calls and reject bad input.
+//! It makes one call at a time, in tenants of its own, so the checker's model predicts every response exactly.
+//! After a call with an unknown outcome it abandons that tenant.
+//! It uses gRPC directly, because a client would repeat calls and reject bad input.
 
 mod draw;
 mod nodes;
@@ -41,7 +42,8 @@ pub const TENANTS: &str = "contract-";
 const LEVEL: u32 = 3;
 /// The pause before each call.
 const INTERVAL: Duration = Duration::from_millis(15);
-/// The load alternates between two tenants after this many calls. A fault then ends at most one, and the other shows what survived.
+/// The load alternates between two tenants after this many calls.
+/// A fault then ends at most one, and the other shows what survived.
 const TURN: u64 = 100;
 
 /// The configuration of the load.
@@ -135,18 +137,21 @@ async fn in_tenants(mut wire: Wire, mut rng: Stream, mut level: u32, unexplained
     let mut abandoned = Vec::new();
     let mut novelty = Novelty::default();
     let mut step = 0;
+
     loop {
         sleep(INTERVAL).await;
         step += 1;
         let tenant = &mut tenants[(step / TURN % 2) as usize];
         tenant.model.set_level(level);
         wire.choose_caller(&mut rng);
+
         let outcome = if rng.chance(25) {
             tenant.read(&mut wire, &mut rng).await
         } else {
             let request = novelty.draw(tenant, &mut rng);
             tenant.mutate(&mut wire, &mut rng, request).await.map(drop)
         };
+
         // Level 4 changes sizes, and no response says at which entry an upgrade reached it.
         if let (Err(Failed::Wrong(guarantee, problem)), LEVEL) = (&outcome, level) {
             *unexplained = Some(failure(*guarantee, format!("in tenant {}, {problem}", tenant.name)));
@@ -160,6 +165,7 @@ async fn in_tenants(mut wire: Wire, mut rng: Stream, mut level: u32, unexplained
                 continue;
             }
         }
+
         match outcome {
             Err(Failed::Wrong(guarantee, problem)) => {
                 return failure(guarantee, format!("in tenant {}, {problem}", tenant.name));

@@ -25,7 +25,8 @@ impl PauseBarrier {
         self.stopped.send_modify(|stopped| stopped.extend(workers));
     }
 
-    /// Lets all workers continue, and returns those that waited. A worker that never reached the barrier was not paused.
+    /// Lets all workers continue, and returns those that waited.
+    /// A worker that never reached the barrier was not paused.
     pub fn open(&self) -> BTreeSet<usize> {
         self.stopped.send_modify(BTreeSet::clear);
         std::mem::take(&mut *self.stood.lock().unwrap_or_else(PoisonError::into_inner))

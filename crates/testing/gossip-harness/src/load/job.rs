@@ -25,14 +25,15 @@ pub fn is_job_bug(mutant: &str) -> bool {
     mutant.starts_with("job-")
 }
 
-/// Runs jobs until `over` becomes true, finishes the last one, and records all outcomes. Returns the panics of `gossipctl`.
+/// Runs jobs until `load_ended` becomes true, finishes the last one, and records all outcomes.
+/// Returns the panics of `gossipctl`.
 ///
 /// # Errors
 /// No job could be created, a file could not be used, or a process could not be started.
-pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<String>> {
+pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<String>> {
     let script = settings.install("gossip-job", processes::SCRIPT)?;
     let mut jobs = Jobs { settings, script, started: Vec::new(), running: None, panics: Vec::new() };
-    while !*over.borrow() {
+    while !*load_ended.borrow() {
         if jobs.running.is_none() {
             jobs.start_next().await?;
         }

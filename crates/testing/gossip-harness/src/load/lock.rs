@@ -1,5 +1,5 @@
-//! Real `gossipctl lock` processes compete for one lock. Each holder reads a shared set, and writes it back with one more element.
-//! Its script also pauses or kills some holders.
+//! Real `gossipctl lock` processes compete for one lock. Each holder reads a shared set,
+//! and writes it back with one more element. Its script also pauses or kills some holders.
 
 use std::process::Output;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -28,17 +28,17 @@ const TIMEOUTS: [&str; 2] = ["10s", "200ms"];
 /// An element for which the script injects no fault, and which no other update has.
 const FINAL_ELEMENT: i64 = 0;
 
-/// Updates the set until `over` becomes true, and then reads it. Returns the panics of `gossipctl`.
+/// Updates the set until `load_ended` becomes true, and then reads it. Returns the panics of `gossipctl`.
 ///
 /// # Errors
 /// A file could not be written or read.
-pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<String>> {
+pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<String>> {
     let set = Set { script: settings.install("gossip-holder", SCRIPT)?, file: settings.write(SET, "0\n")?, settings };
     let next = AtomicI64::new(FINAL_ELEMENT + 1);
     let contend = async |contender: i64| {
         let mut process = set.settings.process + contender * set.settings.step;
         let mut panics = Vec::new();
-        while !*over.borrow() {
+        while !*load_ended.borrow() {
             if !set.update(process, next.fetch_add(1, Ordering::Relaxed), &mut panics).await {
                 process += CONTENDERS * set.settings.step;
             }
@@ -64,6 +64,7 @@ impl Set {
         let is_final = element == FINAL_ELEMENT;
         let request = Value::map([("element", element)]).with("final?", is_final);
         let call = self.settings.recorder.invoke(process, "update-set", request);
+
         let mode = if self.settings.mutant.as_deref() == Some(IGNORES_FENCE) { "ignore-fence" } else { "check-fence" };
         let wait = if is_final { "20s" } else { "5s" };
         let environment = self.settings.environment_of(usize::try_from(element).unwrap_or_default());
@@ -73,12 +74,14 @@ impl Set {
         let timeout = if is_final { TIMEOUTS[0] } else { *rng.pick(&TIMEOUTS) };
         let flags = ["--timeout", timeout, "lock", "set", "--lease", lease, "--wait", wait];
         let command = [&flags[..], &self.script.command(&[&self.file, &element, mode])].concat();
+
         let Output { status, stdout, stderr } = match self.settings.run_in(environment, &command).await {
             Ok(output) => output,
             Err(error) => return call.failed(&failure("NO_OUTCOME", false, format!("{error:#}"))),
         };
         let (stdout, message) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr).trim().to_owned());
         panics.extend(gossipctl::panic(status.code(), &message));
+
         let printed = stdout.trim().split_once(' ').and_then(|(word, fence)| Some((word, fence.parse::<i64>().ok()?)));
         let (reason, definite) = match (printed, status.code()) {
             (Some(("written", fence)), code) => {

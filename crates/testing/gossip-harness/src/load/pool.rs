@@ -1,6 +1,6 @@
-//! Real `gossipctl work` processes share a pool, while workers and items come and go. The commands and the workers append to one
-//! journal. After the faults, the pool must converge and then stay unchanged. It must converge again after a worker has
-//! left.
+//! Real `gossipctl work` processes share a pool, while workers and items come and go.
+//! The commands and the workers append to one journal. After the faults, the pool must converge
+//! and then stay unchanged. It must converge again after a worker has left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
@@ -61,12 +61,12 @@ enum Change {
     Pause,
 }
 
-/// Changes the pool until `over` becomes true, and then reads the owners and the journal. Returns the failures of
+/// Changes the pool until `load_ended` becomes true, and then reads the owners and the journal. Returns the failures of
 /// `gossipctl` that the history does not show.
 ///
 /// # Errors
 /// The pool could not be created, a file could not be used, or a process could not be started.
-pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<Finding>> {
+pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<Finding>> {
     let mut pool = Pool {
         script: settings.install("gossip-owner", SCRIPT)?,
         journal: settings.write(JOURNAL, "")?,
@@ -79,11 +79,11 @@ pub async fn run(settings: Settings, over: watch::Receiver<bool>) -> Result<Vec<
         panics: Vec::new(),
         orphan: None,
     };
-    pool.create(&over).await?;
+    pool.create(&load_ended).await?;
     for _ in 0..=MIN_WORKERS {
         pool.start_worker()?;
     }
-    while !*over.borrow() {
+    while !*load_ended.borrow() {
         pool.supervise(INTERVAL).await?;
         pool.change_items().await?;
         pool.supervise(INTERVAL).await?;
@@ -114,13 +114,13 @@ struct Pool {
 }
 
 impl Pool {
-    async fn create(&self, over: &watch::Receiver<bool>) -> Result<()> {
+    async fn create(&self, load_ended: &watch::Receiver<bool>) -> Result<()> {
         let list = self.settings.write("feeds.txt", &(0..ITEMS).map(item).collect::<Vec<_>>().join("\n"))?;
         // A fault can interrupt the command. With the same op id, it is safe to repeat.
         let op_id = format!("{:032x}", Stream::new(self.settings.seed, POOL).wide());
         loop {
             match self.settings.succeed(&["--op-id", &op_id, "run", "create", POOL, "--pool", "--lines", &list]).await {
-                Err(_) if !*over.borrow() => sleep(INTERVAL).await,
+                Err(_) if !*load_ended.borrow() => sleep(INTERVAL).await,
                 created => return created.map(drop),
             }
         }

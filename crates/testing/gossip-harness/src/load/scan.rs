@@ -27,7 +27,8 @@ use crate::faults::power_loss::{self, Disk};
 use crate::faults::proxy::Link;
 use crate::record::recorder::Recorder;
 
-/// Each scanner's read rate in MB/s. At this rate a scan takes several lease durations on any machine, and uses little CPU.
+/// Each scanner's read rate in MB/s.
+/// At this rate a scan takes several lease durations on any machine, and uses little CPU.
 const RATE: &str = "0.5";
 /// How often the scanners are checked.
 const TICK: Duration = Duration::from_millis(50);
@@ -102,21 +103,22 @@ impl Scanning {
     }
 
     /// Scans until the load is over.
-    pub async fn run(mut self, mut over: watch::Receiver<bool>) -> Self {
+    pub async fn run(mut self, mut load_ended: watch::Receiver<bool>) -> Self {
         for number in 0_u32.. {
-            if *over.borrow() {
+            if *load_ended.borrow() {
                 break;
             }
             let started = tokio::select! {
                 started = self.start(number) => started,
-                _ = over.wait_for(|over| *over) => break,
+                _ = load_ended.wait_for(|ended| *ended) => break,
             };
             let worked = match started {
-                Ok(()) => self.work(&over).await,
+                Ok(()) => self.work(&load_ended).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = worked {
-                // A scan cannot start without a leader. The retry uses a new name, because this scan may be partially created.
+                // A scan cannot start without a leader.
+                // The retry uses a new name, because this scan may be partially created.
                 self.problem = Some(format!("{error:#}"));
                 sleep(TICK).await;
             }
@@ -154,8 +156,8 @@ impl Scanning {
         let name = format!("scan-{number}");
         let root = self.files.path().join(&name);
         let seed = self.setting.seed;
-        // The seed selects whether the first scan uses git or a folder, so that short runs cover both. Some planted bugs affect
-        // only folders.
+        // The seed selects whether the first scan uses git or a folder, so that short runs cover both.
+        // Some planted bugs affect only folders.
         let starts_with_git = self.setting.mutant.is_none() && seed % 2 == 1;
         let generate =
             if number.is_multiple_of(2) == starts_with_git { repositories::generate } else { Corpus::generate };
@@ -178,9 +180,9 @@ impl Scanning {
     }
 
     /// Injects faults until the scan or the load ends.
-    async fn work(&mut self, over: &watch::Receiver<bool>) -> Result<()> {
+    async fn work(&mut self, load_ended: &watch::Receiver<bool>) -> Result<()> {
         for tick in 1_u32.. {
-            if *over.borrow() {
+            if *load_ended.borrow() {
                 break;
             }
             if self.workers.supervise().await? {

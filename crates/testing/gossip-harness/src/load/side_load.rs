@@ -54,7 +54,7 @@ pub struct Context {
     /// Whether to send forwarded writes during the faults, which a fault point needs.
     pub forwards: bool,
     /// Becomes true when the load ends.
-    pub over: watch::Receiver<bool>,
+    pub load_ended: watch::Receiver<bool>,
 }
 
 impl Context {
@@ -112,28 +112,31 @@ impl SideLoad {
     pub fn start(context: &Context) -> Self {
         let violations = Violations::default();
         let guards = Guards::new(context.clone(), violations.clone());
+
+        let load_ended = || context.load_ended.clone();
         let mut tasks = JoinSet::new();
         for number in 0..guards::WORKERS {
-            tasks.spawn(until_over(context.over.clone(), guards.clone().work(number)));
+            tasks.spawn(until_load_ends(load_ended(), guards.clone().work(number)));
         }
-        tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
-        tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
+        tasks.spawn(until_load_ends(load_ended(), backups::run(context.clone(), violations.clone())));
+        tasks.spawn(until_load_ends(load_ended(), overtaking::run(context.clone(), violations.clone())));
         for kind in waits::Kind::ALL {
-            tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind, violations.clone())));
+            tasks.spawn(until_load_ends(load_ended(), waits::run(context.clone(), kind, violations.clone())));
         }
         if let Some(rate) = context.link_rate {
-            tasks.spawn(until_over(context.over.clone(), large_writes::run(context.clone(), rate, violations.clone())));
+            tasks.spawn(until_load_ends(load_ended(), large_writes::run(context.clone(), rate, violations.clone())));
         }
         if context.forwards {
-            tasks.spawn(until_over(context.over.clone(), forwarded::run(context.clone(), violations.clone())));
+            tasks.spawn(until_load_ends(load_ended(), forwarded::run(context.clone(), violations.clone())));
         }
+
         // The large run would raise the bound on the stored data in every quiet phase.
         let lists_pages = Stream::new(context.seed, "pages").chance(50);
         SideLoad { tasks, context: context.clone(), guards, lists_pages, violations }
     }
 
-    /// Waits for the tasks, and runs the final checks with `client` if the cluster is available. Returns the violations and the
-    /// harness errors.
+    /// Waits for the tasks, and runs the final checks with `client` if the cluster is available.
+    /// Returns the violations and the harness errors.
     pub async fn finish(self, client: Option<&Client>) -> (Vec<Finding>, Vec<String>) {
         let mut errors = join_all(self.tasks).await;
         if let Some(client) = client {
@@ -156,13 +159,13 @@ async fn join_all(mut tasks: JoinSet<anyhow::Result<()>>) -> Vec<anyhow::Error> 
     errors
 }
 
-async fn until_over(
-    mut over: watch::Receiver<bool>,
+async fn until_load_ends(
+    mut load_ended: watch::Receiver<bool>,
     task: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     tokio::select! {
         biased;
-        _ = over.wait_for(|over| *over) => Ok(()),
+        _ = load_ended.wait_for(|ended| *ended) => Ok(()),
         result = task => result,
     }
 }
@@ -176,7 +179,8 @@ async fn release_nothing(client: &Client, run: &str) -> Result<(), Error> {
     client.release(client.op_id(), run, &lease).await
 }
 
-/// Creates and starts a run unless that was done before. Returns its status. Several callers may race, and all but one then fail.
+/// Creates and starts a run unless that was done before. Returns its status.
+/// Several callers may race, and all but one then fail.
 async fn ensure_run(client: &Client, run: &str, shards: Vec<ShardSpec>) -> Result<RunStatus, Error> {
     let status = match client.get_run(run, Consistency::Linearizable).await {
         Err(error) if error.kind() == Reason::RunNotFound => {

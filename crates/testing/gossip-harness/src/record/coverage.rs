@@ -1,7 +1,7 @@
 //! The contract's coverage table: every RPC of the `.proto` files, and every reason of the error table.
 //!
-//! An RPC counts when a response was checked while a fault was active. A reason counts whenever a node returns it. A release
-//! sign-off requires each entry in at least one local run, apart from the [`EXCEPTIONS`].
+//! An RPC counts when a response was checked while a fault was active. A reason counts whenever a node returns it.
+//! A release sign-off requires each entry in at least one local run, apart from the [`EXCEPTIONS`].
 
 use std::fmt::Write as _;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};

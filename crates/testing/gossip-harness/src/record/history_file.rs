@@ -35,7 +35,8 @@ impl HistoryFile {
         HistoryFile { recorder, path, end, thread }
     }
 
-    /// Writes the remaining operations. After an earlier error it rewrites the whole file, since space may be available again.
+    /// Writes the remaining operations.
+    /// After an earlier error it rewrites the whole file, since space may be available again.
     ///
     /// # Errors
     /// The file does not contain the whole history.
@@ -61,14 +62,14 @@ fn follow(recorder: &Recorder, path: &Path, ended: &Receiver<()>) -> io::Result<
     let mut writer = Writer::new(BufWriter::new(File::create(path)?));
     let mut written = 0;
     loop {
-        let over = ended.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout);
+        let has_ended = ended.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout);
         let fresh = recorder.since(written);
         written += fresh.len();
         for op in &fresh {
             writer.append(op)?;
         }
         writer.flush()?;
-        if over {
+        if has_ended {
             return Ok(());
         }
     }

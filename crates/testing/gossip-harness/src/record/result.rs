@@ -43,8 +43,9 @@ pub struct RunResult {
     pub seed: u64,
     /// The command that repeats the run.
     pub reproduction: String,
-    /// The ids of the violated guarantees, sorted. `L` is linearizability, and `node` a node that crashed or logged an error.
-    /// [`DIGEST`], [`CONTRACT`], [`MEMBERSHIP`] and [`QUIET`] stand for their checkers' findings.
+    /// The ids of the violated guarantees, sorted. `L` is linearizability,
+    /// and `node` a node that crashed or logged an error.
+    /// [`DIGEST`], [`CONTRACT`], [`LOAD`], [`MEMBERSHIP`] and [`QUIET`] stand for their checkers' findings.
     pub violated: Vec<String>,
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
@@ -97,6 +98,7 @@ impl RunResult {
         let violated = violated(verdict);
         let checks = verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count));
         let checkers = [&[verdict.own_checker()][..], &verdict.checkers].concat();
+
         RunResult {
             verdict: verdict.validity,
             workload: run.workload.clone(),

@@ -1,12 +1,13 @@
 //! The planted bugs that the local tests must catch, each with the workload and nemesis that expose it.
 //!
-//! The other planted bugs are caught only by the simulator or the core's tests. They need exact timing (`expiry-off-by-one`,
-//! `entries-joined-unfollowed`, `campaigns-while-installing`, `empty-learner-votes`, `removed-leader-stays`), two crashes in one
-//! election (`vote-not-persisted`), corruption that sled does not detect (`checksum-unchecked`), a bug in the offline restore
-//! (`restore-keeps-fences`), an old copy of a disk (`set-back-unnoticed`), or the separate clocks of several machines
+//! The other planted bugs are caught only by the simulator or the core's tests. They need exact timing
+//! (`expiry-off-by-one`, `entries-joined-unfollowed`, `campaigns-while-installing`, `empty-learner-votes`,
+//! `removed-leader-stays`), two crashes in one election (`vote-not-persisted`),
+//! corruption that sled does not detect (`checksum-unchecked`), a bug in the offline restore (`restore-keeps-fences`),
+//! an old copy of a disk (`set-back-unnoticed`), or the separate clocks of several machines
 //! (`lease-clock-restarts`, `lives-share-incarnations`). Failure detector bugs need a fault of more than 30 s
-//! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
-//! statistics (`no-local-health`).
+//! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`),
+//! or show only in statistics (`no-local-health`).
 
 use gossip_check::guarantees::Invariant::{self, A1, A2, A3, A4, A5, G1, G2, L, S1, S2, S3, S4, S5, S6, S7, S8, S9};
 
@@ -155,8 +156,8 @@ const fn with_long_faults(row: Planted) -> Planted {
     Planted { min_time_limit: 50, interval: Some(14), ..row }
 }
 
-/// With an unlimited backoff, peers retry a killed node after 15 s and then after 31 s. One node must return soon after the first
-/// of these, and early enough for the run to observe the second.
+/// With an unlimited backoff, peers retry a killed node after 15 s and then after 31 s.
+/// One node must return soon after the first of these, and early enough for the run to observe the second.
 fn restarts_between_retries(schedule: &Schedule) -> bool {
     let [kill, start, ..] = &schedule.steps[..] else { return false };
     matches!(&kill.action, Action::Kill(victims) if victims.len() == 1)
@@ -211,7 +212,8 @@ pub const ALL: &[Planted] = &[
         needs: Some(|plan| plan.has(|action| matches!(action, Action::StartPartition(PartitionShape::Bridge(_), _)))),
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &[G1, G2])
     },
-    // A node that was cut off must exchange its old values before a push replaces them. That is rare, so it needs many partitions.
+    // A node that was cut off must exchange its old values before a push replaces them.
+    // That is rare, so it needs many partitions.
     Planted {
         min_time_limit: 90,
         interval: Some(2),
@@ -294,7 +296,8 @@ pub fn is_node_bug(name: &str) -> bool {
     !scan::is_of_scanner(name) && !job::is_job_bug(name) && name != lock::IGNORES_FENCE
 }
 
-/// Whether Jepsen can plant a bug. It does so in the nodes and their disks, in `gossip-scan work` and in the lock's storage.
+/// Whether Jepsen can plant a bug.
+/// It does so in the nodes and their disks, in `gossip-scan work` and in the lock's storage.
 pub fn can_plant_in_jepsen(name: &str) -> bool {
     !job::is_job_bug(name) && !["scan-report-reads-orphans", "scan-page-no-sync"].contains(&name)
 }

@@ -147,7 +147,8 @@ impl Nemesis {
         let mut action = self.executed.steps[number].action.clone();
         let f = action.f();
         self.has_begun = false;
-        // An upgrade waits too: without the last node on the old build, the cluster level would rise and prevent the rollback.
+        // An upgrade waits too: without the last node on the old build,
+        // the cluster level would rise and prevent the rollback.
         if starts(f, &[Effect::RemovesNode, Effect::RestartsNode])
             && let Err(failure) = self.await_all_members(cluster).await
         {
@@ -197,8 +198,8 @@ impl Nemesis {
         if self.is_disturbed(cluster) { STEP_TIMEOUT_UNDER_FAULTS } else { STEP_TIMEOUT }
     }
 
-    /// Finishes an earlier replacement and waits until every node is a voter. Otherwise the next fault could destroy the
-    /// majority.
+    /// Finishes an earlier replacement and waits until every node is a voter.
+    /// Otherwise the next fault could destroy the majority.
     async fn await_all_members(&self, cluster: &mut Cluster) -> Result<(), StepFailure> {
         let skipped = |error: anyhow::Error| StepFailure("skipped", format!("{error:#}"));
         let timeout = self.timeout(cluster);
@@ -397,8 +398,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits until the group has all its members again and every node serves, up to `limit` for each condition. Then upgrades all
-    /// nodes, if they began with an older build.
+    /// Waits until the group has all its members again and every node serves, up to `limit` for each condition.
+    /// Then upgrades all nodes, if they began with an older build.
     ///
     /// # Errors
     /// The step that the service did not complete in time.
@@ -417,10 +418,10 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Records the end of the load and of all faults. From here on, liveness is required, unless `unended` explains why a fault
-    /// remains.
-    pub fn healed(&self, unended: Option<&str>) {
-        self.recorder.nemesis(HEAL, Value::Nil, unended.map(|why| ("heal-failed", why)));
+    /// Records the end of the load and of all faults.
+    /// From here on, liveness is required, unless `remaining_fault` explains why a fault remains.
+    pub fn healed(&self, remaining_fault: Option<&str>) {
+        self.recorder.nemesis(HEAL, Value::Nil, remaining_fault.map(|why| ("heal-failed", why)));
     }
 }
 

@@ -1,5 +1,5 @@
-//! One test run: start the cluster, apply load and faults, heal the faults, check liveness, read the final state, and write the
-//! reports.
+//! One test run: start the cluster, apply load and faults, heal the faults, check liveness,
+//! read the final state, and write the reports.
 
 mod at_rest;
 mod digest;
@@ -10,11 +10,11 @@ mod results;
 mod stage;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use gossip_check::guarantees::RULES;
-use gossip_check::history::Recording;
+use gossip_check::history::{Op, Recording};
 use gossip_check::judge::{Diagnostics, Starvation, Validity};
 use gossip_client::{Client, Options, Tls};
 use tokio::sync::watch;
@@ -38,9 +38,10 @@ use crate::run::verdict::Conditions;
 /// The timeout for one attempt of a worker's call.
 const ATTEMPT: Duration = Duration::from_secs(1);
 /// The number of clients that finish the remaining shards after the load.
-const CLOSERS: usize = 8;
+const FINISHERS: usize = 8;
 /// The lease duration used to finish the remaining shards at the end.
-const CLOSING_LEASE: Duration = Duration::from_secs(10);
+const FINISHING_LEASE: Duration = Duration::from_secs(10);
+
 /// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
@@ -110,6 +111,45 @@ impl Run {
     /// # Errors
     /// The harness failed.
     pub async fn execute(&self, stop: watch::Receiver<bool>, progress: &Progress) -> Result<Outcome> {
+        let folder = self.create_folder(progress)?;
+        let cluster = match self.start_cluster(&folder, stop.clone()).await {
+            Ok(cluster) => cluster,
+            Err(error) => return self.never_served(&folder, error),
+        };
+
+        let recorder = Recorder::start();
+        let wall = SystemTime::now();
+        let mut store = Store::begin(self, &folder, &recorder, wall);
+        let monitor = Monitor::start(Some(cluster.watchdog.clone()));
+
+        let mut stage = Stage::new(self, cluster, recorder, folder.path(), stop, progress);
+        let played = stage.play().await;
+        stage.stop_cluster().await;
+        store.put("executed.edn", Ok(stage.executed.to_edn()));
+
+        let measured = monitor.finish();
+        let ops = stage.recorder.history();
+        self.collect_diagnostics(&mut stage, &folder, &measured, wall);
+        store.conditions = self.final_conditions(&stage, &folder, &ops, measured);
+
+        let Stage { cluster, mut diagnostics, .. } = stage;
+        let seconds = played.unwrap_or_else(|error| {
+            diagnostics.harness.push(format!("{error:#}"));
+            self.spec.time_limit as f64
+        });
+        let times = Times::new(seconds, wall);
+        store.end(self, &diagnostics, times);
+
+        // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
+        tokio::task::block_in_place(|| {
+            let mut outcome = store.judge(self, &Recording { ops, ..Recording::default() }, diagnostics, times)?;
+            archive_data_if_failed(&cluster, &mut outcome);
+            Ok(outcome)
+        })
+    }
+
+    /// Creates the folder of the results, stores the schedule in it, and announces the run.
+    fn create_folder(&self, progress: &Progress) -> Result<Folder> {
         let spec = &self.spec;
         let folder = Folder::create(&spec.store, &format!("{}-{}", spec.workload.name(), spec.nemesis.name()))?;
         folder.write("schedule.edn", &self.schedule.to_edn())?;
@@ -117,8 +157,14 @@ impl Run {
         if spec.settings.is_some() {
             spec.local_notes().iter().for_each(|note| progress.print(note));
         }
+        Ok(folder)
+    }
+
+    async fn start_cluster(&self, folder: &Folder, mut stop: watch::Receiver<bool>) -> Result<Cluster> {
+        let spec = &self.spec;
         let binary = spec.binary().map_err(anyhow::Error::msg)?;
         folder.write(BUILD_FILE, &spec.build().map_err(anyhow::Error::msg)?)?;
+
         let logs = folder.path().to_owned();
         let mutant = spec.mutant.clone().filter(|mutant| mutants::is_node_bug(mutant));
         let older = spec.old_bin.clone();
@@ -135,82 +181,57 @@ impl Run {
             backup: None,
             logs,
         };
-        let mut early = stop.clone();
-        let started = tokio::select! {
+
+        tokio::select! {
             started = Cluster::start(plan) => started.context("starting the cluster"),
-            _ = early.wait_for(|stop| *stop) => Err(anyhow::anyhow!("interrupted while the nodes started")),
-        };
-        let cluster = match started {
-            Ok(cluster) => cluster,
-            Err(error) => return self.never_served(&folder, error),
-        };
-        let recorder = Recorder::start();
-        let wall = std::time::SystemTime::now();
-        let mut store = Store::begin(self, &folder, &recorder, wall);
-        let monitor = Monitor::start(Some(cluster.watchdog.clone()));
-        let mut stage = Stage::new(self, cluster, recorder, folder.path());
-        let measured = stage.play(stop.clone(), progress).await;
-        if *stop.borrow() {
-            // An incomplete run must not be reported as valid.
-            stage
-                .diagnostics
-                .missing_evidence
-                .push(format!("interrupted before the time limit of {} s", spec.time_limit));
+            _ = stop.wait_for(|stop| *stop) => Err(anyhow::anyhow!("interrupted while the nodes started")),
         }
-        stage.cluster.stop().await;
-        let (coverage, mut checkers) = (stage.coverage.clone(), std::mem::take(&mut stage.checkers));
-        let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
-        store.put("executed.edn", Ok(executed.to_edn()));
-        diagnostics.notes.extend(spec.local_notes());
-        let Measured { periods: starved, delays, node_load } = monitor.finish();
-        let starvation = starvation::in_history(&starved, &node_load, starvation::unix_ms(wall));
-        missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
+    }
+
+    /// Adds the run's notes, and the nodes' exits, missed deadlines and logged errors.
+    fn collect_diagnostics(&self, stage: &mut Stage<'_>, folder: &Folder, measured: &Measured, wall: SystemTime) {
+        let Stage { cluster, recorder, diagnostics, missed_deadlines, .. } = stage;
+        diagnostics.notes.extend(self.spec.local_notes());
         let mut node_failures = cluster.deaths().to_vec();
-        for (time, missed) in missed_deadlines {
+
+        let starvation = starvation::in_history(&measured.periods, &measured.node_load, starvation::unix_ms(wall));
+        missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
+        for (time, missed) in missed_deadlines.drain(..) {
             match starvation.explain(&missed, time, Starvation::RECOVERY_NS) {
                 Some(explained) => diagnostics.missing_evidence.push(explained),
                 None => node_failures.push(missed),
             }
         }
-        let ops = recorder.history();
-        events.add_history(&ops);
-        // An unreadable log is reported below.
+
+        node_failures.extend(check_logs(self.spec.nodes, folder, diagnostics));
+        add_node_failures(diagnostics, node_failures, cluster.resource_shortage());
+    }
+
+    /// Counts the rare events and the coverage, and checks the stopped nodes' databases.
+    fn final_conditions(&self, stage: &Stage<'_>, folder: &Folder, ops: &[Op], measured: Measured) -> Conditions {
+        let nodes = &stage.cluster.nodes;
+        // `check_logs` reports an unreadable log.
         let read_log = |node: &Node| std::fs::read(folder.file(&format!("{}.log", node.name))).unwrap_or_default();
-        let logs: Vec<String> =
-            cluster.nodes.iter().map(|node| String::from_utf8_lossy(&read_log(node)).into()).collect();
-        logs.iter().for_each(|log| events.add_log(log));
+        let logs: Vec<String> = nodes.iter().map(|node| String::from_utf8_lossy(&read_log(node)).into()).collect();
+        stage.events.add_history(ops);
+        logs.iter().for_each(|log| stage.events.add_log(log));
+
+        let mut checkers = stage.checkers.clone();
         // Older builds keep their log in the database, and do not log the sizes of their snapshots.
-        if spec.old_bin.is_none() {
-            tokio::task::block_in_place(|| at_rest::check_databases(&cluster.nodes, &logs, &mut checkers));
+        if self.spec.old_bin.is_none() {
+            tokio::task::block_in_place(|| at_rest::check_databases(nodes, &logs, &mut checkers));
         }
-        let coverage = coverage.counts(&ops);
-        store.conditions = Conditions {
-            steps,
-            starved,
-            delays,
-            node_load,
-            events: events.counts(),
-            coverage,
+
+        Conditions {
+            steps: stage.steps,
+            starved: measured.periods,
+            delays: measured.delays,
+            node_load: measured.node_load,
+            events: stage.events.counts(),
+            coverage: stage.coverage.counts(ops),
             checkers,
             ..self.conditions()
-        };
-        node_failures.extend(check_logs(spec.nodes, &folder, &mut diagnostics));
-        add_node_failures(&mut diagnostics, node_failures, cluster.lack());
-        let seconds = measured.unwrap_or_else(|error| {
-            diagnostics.harness.push(format!("{error:#}"));
-            spec.time_limit as f64
-        });
-        let times = Times::new(seconds, wall);
-        store.end(self, &diagnostics, times);
-        // Concurrent runs share the runtime, and a blocked thread would look like an outage in their histories.
-        tokio::task::block_in_place(|| {
-            let mut outcome = store.judge(self, &Recording { ops, ..Recording::default() }, diagnostics, times)?;
-            if outcome.result.verdict == Validity::False {
-                let errors = cluster.nodes.iter().filter_map(|node| node.archive_data(folder.path()).err());
-                outcome.unwritten.extend(errors.map(|error| format!("{error:#}")));
-            }
-            Ok(outcome)
-        })
+        }
     }
 
     /// Reports a node that exited before the load as a failure of the service.
@@ -219,9 +240,9 @@ impl Run {
         let mut diagnostics = Diagnostics::default();
         let mut failures = vec![format!("{error:#}")];
         failures.extend(check_logs(self.spec.nodes, folder, &mut diagnostics));
-        add_node_failures(&mut diagnostics, failures, ended.lack.clone());
-        let times = Times::new(0.0, std::time::SystemTime::now());
-        let mut store = Store::begin(self, folder, &Recorder::start(), std::time::SystemTime::now());
+        add_node_failures(&mut diagnostics, failures, ended.resource_shortage.clone());
+        let times = Times::new(0.0, SystemTime::now());
+        let mut store = Store::begin(self, folder, &Recorder::start(), SystemTime::now());
         store.end(self, &diagnostics, times);
         store.judge(self, &Recording::default(), diagnostics, times)
     }
@@ -274,7 +295,7 @@ impl Run {
                 seed: self.spec.seed,
                 rotation: shared.rotation.clone(),
                 gate: shared.gate.clone(),
-                over: shared.over.subscribe(),
+                load_ended: shared.load_ended.subscribe(),
                 lease,
             })
         };
@@ -282,15 +303,15 @@ impl Run {
     }
 
     /// The clients that finish the remaining shards. The first also creates the initial runs and does the final reads.
-    fn closers(&self, shared: &Shared) -> Result<Vec<Caller>> {
-        let closer = |n| self.caller(shared, self.spec.concurrency + n, CLOSING_LEASE, Options::default());
-        (0..CLOSERS).map(closer).collect()
+    fn finishers(&self, shared: &Shared) -> Result<Vec<Caller>> {
+        let finisher = |n| self.caller(shared, self.spec.concurrency + n, FINISHING_LEASE, Options::default());
+        (0..FINISHERS).map(finisher).collect()
     }
 
     fn lifecycle(&self, shared: &Shared) -> Result<Lifecycle> {
         let lease = Duration::from_millis(self.spec.workload.lease_ms());
-        let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 2, lease, self.worker_options(3))?;
-        Ok(Lifecycle { caller, rotation: shared.rotation.clone(), over: shared.over.subscribe() })
+        let caller = self.caller(shared, self.spec.concurrency + FINISHERS + 2, lease, self.worker_options(3))?;
+        Ok(Lifecycle { caller, rotation: shared.rotation.clone(), load_ended: shared.load_ended.subscribe() })
     }
 
     /// Watches the gossip, if there is more than one node.
@@ -301,15 +322,15 @@ impl Run {
         // Gossip views are large, and would dominate the history of any other workload.
         let interval = Duration::from_millis(if self.spec.workload == Kind::GossipConvergence { 250 } else { 1_000 });
         let options = Options { deadline: ATTEMPT, attempt: ATTEMPT / 2, retries: 0, ..Options::default() };
-        let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 1, CLOSING_LEASE, options)?;
+        let caller = self.caller(shared, self.spec.concurrency + FINISHERS + 1, FINISHING_LEASE, options)?;
         Ok(Some(Watcher::new(caller, shared.nodes.clone(), interval)))
     }
 }
 
-/// Process numbers are assigned to the workers, then the clients that finish remaining shards, the real programs, the watcher
-/// and the lifecycle load. Each adds this step to get a new one.
+/// Process numbers are assigned to the workers, then the clients that finish remaining shards,
+/// the real programs, the watcher and the lifecycle load. Each adds this step to get a new one.
 fn process_step(spec: &Spec) -> Result<i64> {
-    Ok(i64::try_from(spec.concurrency + CLOSERS + 3)?)
+    Ok(i64::try_from(spec.concurrency + FINISHERS + 3)?)
 }
 
 /// Checks a stored run again and rewrites its reports.
@@ -347,7 +368,14 @@ struct Shared {
     gate: PauseBarrier,
     duplicates: Duplicates,
     rotation: Rotation,
-    over: watch::Sender<bool>,
+    load_ended: watch::Sender<bool>,
+}
+
+fn archive_data_if_failed(cluster: &Cluster, outcome: &mut Outcome) {
+    if outcome.result.verdict == Validity::False {
+        let errors = cluster.nodes.iter().filter_map(|node| node.archive_data(&outcome.folder).err());
+        outcome.unwritten.extend(errors.map(|error| format!("{error:#}")));
+    }
 }
 
 /// Returns the panics and errors in the nodes' logs.
@@ -367,11 +395,11 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> V
 
 /// Failures of nodes are violations, unless the harness measured that a resource had run out. They are then
 /// unexplained, because the nodes may have used it up.
-fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<String>, lack: Option<String>) {
-    match lack {
-        Some(lack) => {
+fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<String>, resource_shortage: Option<String>) {
+    match resource_shortage {
+        Some(resource_shortage) => {
             diagnostics.out_of_resources = true;
-            diagnostics.harness.push(format!("the machine ran out of resources: {lack}"));
+            diagnostics.harness.push(format!("the machine ran out of resources: {resource_shortage}"));
             diagnostics.harness.extend(failures);
         }
         None => drop(diagnostics.system.splice(..0, failures)),

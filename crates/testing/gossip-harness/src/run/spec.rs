@@ -202,6 +202,19 @@ impl Spec {
     /// # Errors
     /// A one-line message that identifies the invalid option.
     pub fn check(&self) -> Result<(), String> {
+        self.check_nodes()?;
+        self.check_workload()?;
+        self.check_ranges()?;
+        self.check_nemesis()?;
+        self.check_old_bin_and_flood()?;
+        self.check_overlap()?;
+        self.check_held_level()?;
+        self.check_time_limit()?;
+        // Last, because it plans the schedule, which needs valid options.
+        self.check_needed_faults()
+    }
+
+    fn check_nodes(&self) -> Result<(), String> {
         let workload = self.workload.name();
         let nemesis = self.nemesis.name();
         if !matches!(self.nodes, 1 | 3 | 5) {
@@ -215,6 +228,11 @@ impl Spec {
         if self.nodes == 1 && self.workload == Kind::GossipConvergence {
             return Err(format!("--nodes 1: {workload} needs more than one node; use 3 or 5"));
         }
+        Ok(())
+    }
+
+    fn check_workload(&self) -> Result<(), String> {
+        let workload = self.workload.name();
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| job::is_job_bug(mutant))
             && self.workload != Kind::JobWithFailures
         {
@@ -232,6 +250,10 @@ impl Spec {
         if self.concurrency < least {
             return Err(format!("--concurrency {}: {workload} needs at least {least}", self.concurrency));
         }
+        Ok(())
+    }
+
+    fn check_ranges(&self) -> Result<(), String> {
         if self.concurrency > 1_000 {
             return Err(format!("--concurrency {}: at most 1000", self.concurrency));
         }
@@ -241,6 +263,11 @@ impl Spec {
         if self.time_limit > MAX_TIME_LIMIT_S {
             return Err(format!("--time-limit {}: at most {MAX_TIME_LIMIT_S}, a week", self.time_limit));
         }
+        Ok(())
+    }
+
+    fn check_nemesis(&self) -> Result<(), String> {
+        let nemesis = self.nemesis.name();
         if let Some(replay) = self.replay.as_ref().filter(|replay| !replay.schedule.is_of(self.nemesis)) {
             let own = replay.schedule.nemesis().name();
             return Err(format!("--nemesis {nemesis}: the faults in --schedule are {own}; omit --nemesis"));
@@ -248,6 +275,10 @@ impl Spec {
         if self.nemesis.rows().any(|row| row.needs_old_bin) != self.old_bin.is_some() {
             return Err(format!("--nemesis {nemesis}: upgrade and --old-bin must be used together"));
         }
+        Ok(())
+    }
+
+    fn check_old_bin_and_flood(&self) -> Result<(), String> {
         if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {
             let help = ask("--tls with --old-bin", old_bin, &["--help"])?;
             if !String::from_utf8_lossy(&help.stdout).contains("--tls-cert") {
@@ -262,6 +293,10 @@ impl Spec {
                 return Err("--flood: cannot be used with --old-bin, because quotas need every node upgraded".into());
             }
         }
+        Ok(())
+    }
+
+    fn check_overlap(&self) -> Result<(), String> {
         if self.planner.overlap && self.planner.version_for(self.nemesis) == Some(1) {
             return Err("--overlap: needs --planner 2 or later if the list includes combined".into());
         }
@@ -270,8 +305,10 @@ impl Spec {
         if parts.contains(&Nemesis::FaultPoints) && (overlaps || self.old_bin.is_some()) {
             return Err("--nemesis fault-points: cannot be used with combined, upgrade or --overlap".into());
         }
-        self.check_held_level()?;
-        self.check_time_limit()?;
+        Ok(())
+    }
+
+    fn check_needed_faults(&self) -> Result<(), String> {
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_some())
             && !self.schedule().loses_power()
         {
@@ -394,6 +431,7 @@ impl Spec {
             self.rate,
             self.seed
         );
+
         if let Some(replay) = &self.replay {
             line += &format!(" --schedule {}", quoted(&replay.path));
         }
@@ -412,6 +450,7 @@ impl Spec {
         if let Some(faults) = self.faults_argument() {
             line += &format!(" --faults {faults}");
         }
+
         if let Some(mutant) = &self.mutant {
             line += &format!(" --mutant {}", quoted(mutant.as_ref()));
         }
@@ -421,6 +460,7 @@ impl Spec {
         if let Some(old_bin) = &self.old_bin {
             line += &format!(" --old-bin {}", quoted(old_bin));
         }
+
         if self.tls {
             line += " --tls";
         }

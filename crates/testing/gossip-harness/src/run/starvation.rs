@@ -53,7 +53,8 @@ pub struct Period {
     pub to_ms: u64,
     /// The worst slowdown factor, relative to an idle machine.
     pub slowdown: u64,
-    /// When the measuring thread waited for a core, as start and end in milliseconds since 1970. Earlier releases stored none.
+    /// When the measuring thread waited for a core, as start and end in milliseconds since 1970.
+    /// Earlier releases stored none.
     #[serde(default)]
     pub stalls: Vec<[u64; 2]>,
 }
@@ -91,8 +92,9 @@ fn without_nodes([from, to]: [u64; 2], load: &NodeLoad) -> [u64; 2] {
     [to.min(from + of_nodes.as_millis() as u64), to]
 }
 
-/// The measured stalls, each extended into the unmeasured pause before it. The whole pause counts once a recent delay has reached
-/// the election timeout. Shorter delays hardly slow nodes that mostly wait, so their share falls with the third power.
+/// The measured stalls, each extended into the unmeasured pause before it.
+/// The whole pause counts once a recent delay has reached the election timeout.
+/// Shorter delays hardly slow nodes that mostly wait, so their share falls with the third power.
 fn stalls(period: &Period, load: &NodeLoad) -> impl Iterator<Item = [u64; 2]> + use<> {
     let stalls: Vec<[u64; 2]> = period.stalls.iter().map(|stall| without_nodes(*stall, load)).collect();
     (0..stalls.len()).map(move |at| {

@@ -124,7 +124,13 @@ impl Criteria<'_> {
             // Nodes may have died, which the history does not show.
             options.availability_of = None;
         }
+
         self.check_schedule(&recording.ops, diagnostics);
+        self.add_measurements(&options, diagnostics);
+        judge_recording(recording, &options).with_checkers(self.conditions.checkers.clone())
+    }
+
+    fn add_measurements(&self, options: &Options, diagnostics: &mut Diagnostics) {
         if options.election_time_ns > 0 {
             let seconds = options.election_time_ns as f64 / 1e9;
             diagnostics.notes.push(format!("the election timeout adds {seconds:.1} s to the bounds of A1 to A5"));
@@ -134,7 +140,6 @@ impl Criteria<'_> {
             .notes
             .extend(coverage::summary(&self.conditions.coverage).map(|line| format!("contract coverage: {line}")));
         diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
-        judge_recording(recording, &options).with_checkers(self.conditions.checkers.clone())
     }
 
     fn check_schedule(&self, ops: &[Op], diagnostics: &mut Diagnostics) {
@@ -145,6 +150,7 @@ impl Criteria<'_> {
         diagnostics
             .notes
             .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} had no effect"));
+
         // Earlier releases deliberately skipped the last steps of most runs.
         let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
         if executed < required {
@@ -153,6 +159,7 @@ impl Criteria<'_> {
         if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
             diagnostics.missing_evidence.push("the workers sent no request while a fault was active".into());
         }
+
         let Overlap { node_faults, overlapping } = overlap(ops);
         if overlapping > 0 {
             diagnostics
@@ -180,6 +187,7 @@ impl Criteria<'_> {
             checks_errors: applies(Invariant::Errors),
             ..Options::default()
         };
+
         if self.conditions.rules < 4 {
             // Any final read satisfied these, and S6 requires one too.
             use Invariant::{S1, S2, S3, S4, S7, S8};
@@ -188,6 +196,7 @@ impl Criteria<'_> {
         options.required.extend(self.conditions.scanned.then_some(Invariant::S9));
         // Beside other faults, the cluster may never settle.
         options.required.extend((self.nemesis == Nemesis::NarrowLinks).then_some(Invariant::A5));
+
         if self.conditions.rules < 2 {
             let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
             options.gossip_bound_ns = has_views.then_some(8 * GOSSIP_ROUND_NS);
@@ -220,10 +229,12 @@ impl Criteria<'_> {
     }
 }
 
-/// The gossip rounds within which a metadata update must reach every node: in a healthy cluster, and in one with a fault.
+/// The gossip rounds within which a metadata update must reach every node:
+/// in a healthy cluster, and in one with a fault.
 ///
-/// The first bound is O(log n). During a fault a node may be able to reach only one peer, which it picks once in n - 1 rounds on
-/// average. The second bound limits the chance of a false alarm to about one in a million.
+/// The first bound is O(log n). During a fault a node may be able to reach only one peer,
+/// which it picks once in n - 1 rounds on average.
+/// The second bound limits the chance of a false alarm to about one in a million.
 pub fn gossip_rounds(nodes: usize) -> (i64, i64) {
     let log2 = i64::from(nodes.next_power_of_two().ilog2());
     let peers = i64::try_from(nodes - 1).unwrap_or(i64::MAX);

@@ -67,7 +67,8 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    /// The reduction that has missed least often, with its run. Runs are slow, so each gets one try before any gets a second.
+    /// The reduction that has missed least often, with its run.
+    /// Runs are slow, so each gets one try before any gets a second.
     pub(super) fn next(&self, spec: &Spec) -> Option<(Reduction, Spec)> {
         let misses = |reduction: &Reduction| self.misses.get(reduction).copied().unwrap_or(0);
         let mut reductions = Reduction::all(spec);

@@ -43,7 +43,8 @@ impl Cluster {
         Ok(output.status.success().then_some(output.stdout))
     }
 
-    /// Restarts a node on its data with the `newer` build or the older one. A node that is down gets that build at its next start.
+    /// Restarts a node on its data with the `newer` build or the older one.
+    /// A node that is down gets that build at its next start.
     ///
     /// # Errors
     /// The node did not stop, or could not be started.
@@ -64,8 +65,9 @@ impl Cluster {
         self.plan.older.is_some()
     }
 
-    /// Kills these nodes at the same moment, and discards everything that they have not synced. Their syncs stop completing
-    /// shortly before, so that a node that acknowledges a write too early always loses it.
+    /// Kills these nodes at the same moment, and discards everything that they have not synced.
+    /// Their syncs stop completing shortly before,
+    /// so that a node that acknowledges a write too early always loses it.
     ///
     /// # Errors
     /// A node is not running, or its disk could not be rebuilt.
@@ -78,7 +80,8 @@ impl Cluster {
         let killed = self.kill_together(numbers).await;
         self.delay_syncs(numbers.iter().copied(), 0)?;
         killed?;
-        // A process that had only just been started may not have loaded the sync recorder. In that case it has written nothing.
+        // A process that had only just been started may not have loaded the sync recorder.
+        // In that case it has written nothing.
         let disks = numbers.iter().filter_map(|&number| self.nodes[number].disk.clone());
         let (used, unused): (Vec<Disk>, Vec<Disk>) = disks.partition(Disk::was_used);
         let disks = if used.is_empty() { unused } else { used };
@@ -104,9 +107,10 @@ impl Cluster {
         disks.map(|disk| disk.delay_syncs(millis)).sum()
     }
 
-    /// Kills a node, damages one of its files and starts it again. Returns what was damaged, and whether the node refused to
-    /// start. Serving with damaged live data is a failure. For the database, comparing exports from before and after the damage
-    /// shows whether live data was hit. The caller must then remove the node in any case.
+    /// Kills a node, damages one of its files and starts it again. Returns what was damaged,
+    /// and whether the node refused to start. Serving with damaged live data is a failure.
+    /// For the database, comparing exports from before and after the damage shows whether live data was hit.
+    /// The caller must then remove the node in any case.
     ///
     /// # Errors
     /// The disk could not be damaged, or the node could not be started.
@@ -115,6 +119,7 @@ impl Cluster {
             self.kill(number).await?;
         }
         self.note_deaths();
+
         let node = &mut self.nodes[number];
         node.membership = Membership::Leaving;
         let intact = damage::copy(&node.data).context("copying the data folder")?;
@@ -123,6 +128,7 @@ impl Cluster {
         let damaged = damage::copy(&node.data).context("copying the data folder")?;
         let name = node.name.clone();
         logs::note_damage(&self.log(number), &what)?;
+
         self.nodes[number].process.start()?;
         let begun = Instant::now();
         while begun.elapsed() < REFUSAL_TIMEOUT {

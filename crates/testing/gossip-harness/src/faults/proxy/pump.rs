@@ -55,71 +55,19 @@ pub(super) enum Ended {
 
 /// Copies bytes from `from` to `to` under the current rule, until a side closes or the connection is reset.
 pub(super) async fn pump(
-    mut from: OwnedReadHalf,
+    from: OwnedReadHalf,
     to: OwnedWriteHalf,
     rule: watch::Receiver<Rule>,
-    way: impl Fn(Rule) -> LinkState,
+    direction: impl Fn(Rule) -> LinkState,
     bandwidth: &Bandwidth,
     data_loss: &DataLoss,
     counters: &Counters,
 ) -> Ended {
     let (queue, arriving) = mpsc::channel(QUEUE);
-    let mut ruled = rule.clone();
-    let way = &way;
-    let reading = async move {
-        let mut buffer = vec![0; CHUNK];
-        // The bytes before a cut are counted from the start of the fault.
-        let mut budget = None;
-        loop {
-            let packet_size = bandwidth.packet_size().min(CHUNK);
-            let n = match from.read(&mut buffer[..packet_size]).await {
-                Ok(0) => {
-                    // A cut link also delays the close until the link is restored. Then the queue is delivered and the writer
-                    // ends.
-                    let _ = ruled.wait_for(|rule| way(*rule) != LinkState::Drop).await;
-                    return Ended::Closed;
-                }
-                Err(_) => return Ended::Broken,
-                Ok(n) => n,
-            };
-            if bandwidth.carry(n).await {
-                Counters::add(&counters.slowed, n);
-            }
-            let now = way(*ruled.borrow());
-            if !matches!(now, LinkState::Tear { .. }) {
-                budget = None;
-            }
-            let (due, n, torn) = match now {
-                LinkState::Pass | LinkState::Throttle(_) => (Instant::now(), n, false),
-                LinkState::Delay(by) => {
-                    Counters::add(&counters.slowed, n);
-                    (Instant::now() + by, n, false)
-                }
-                LinkState::Drop => {
-                    Counters::add(&counters.dropped, n);
-                    data_loss.set();
-                    continue;
-                }
-                LinkState::Tear { after } => {
-                    let left = budget.get_or_insert(after);
-                    let pass = (*left).min(n as u64);
-                    *left -= pass;
-                    (Instant::now(), pass as usize, pass < n as u64)
-                }
-            };
-            if n > 0 && queue.send(Chunk { due, bytes: buffer[..n].to_vec() }).await.is_err() {
-                return Ended::Broken;
-            }
-            if torn {
-                Counters::add(&counters.torn, 1);
-                // The last bytes are still being delivered.
-                sleep(Duration::from_millis(2)).await;
-                return Ended::Broken;
-            }
-        }
-    };
-    let reading = pin!(reading);
-    let writing = pin!(writing(arriving, to, &rule, way, counters));
+    let direction = &direction;
+    let reading = pin!(reading(from, queue, rule.clone(), direction, bandwidth, data_loss, counters));
+    let writing = pin!(writing(arriving, to, &rule, direction, counters));
+
     match select(reading, writing).await {
         Either::Left((Ended::Closed, writing)) => writing.await,
         Either::Left((Ended::Broken, _)) => Ended::Broken,
@@ -127,20 +75,86 @@ pub(super) async fn pump(
     }
 }
 
+/// Queues the bytes that the link's state lets through, each chunk with the time at which it is due.
+async fn reading(
+    mut from: OwnedReadHalf,
+    queue: mpsc::Sender<Chunk>,
+    mut rule: watch::Receiver<Rule>,
+    direction: impl Fn(Rule) -> LinkState,
+    bandwidth: &Bandwidth,
+    data_loss: &DataLoss,
+    counters: &Counters,
+) -> Ended {
+    let mut buffer = vec![0; CHUNK];
+    // The bytes before a cut are counted from the start of the fault.
+    let mut budget = None;
+
+    loop {
+        let packet_size = bandwidth.packet_size().min(CHUNK);
+        let n = match from.read(&mut buffer[..packet_size]).await {
+            Ok(0) => {
+                // A cut link also delays the close until the link is restored.
+                // Then the queue is delivered and the writer ends.
+                let _ = rule.wait_for(|rule| direction(*rule) != LinkState::Drop).await;
+                return Ended::Closed;
+            }
+            Err(_) => return Ended::Broken,
+            Ok(n) => n,
+        };
+        if bandwidth.carry(n).await {
+            Counters::add(&counters.slowed, n);
+        }
+
+        let now = direction(*rule.borrow());
+        if !matches!(now, LinkState::Tear { .. }) {
+            budget = None;
+        }
+        let (due, n, torn) = match now {
+            LinkState::Pass | LinkState::Throttle(_) => (Instant::now(), n, false),
+            LinkState::Delay(by) => {
+                Counters::add(&counters.slowed, n);
+                (Instant::now() + by, n, false)
+            }
+            LinkState::Drop => {
+                Counters::add(&counters.dropped, n);
+                data_loss.set();
+                continue;
+            }
+            LinkState::Tear { after } => {
+                let left = budget.get_or_insert(after);
+                let pass = (*left).min(n as u64);
+                *left -= pass;
+                (Instant::now(), pass as usize, pass < n as u64)
+            }
+        };
+
+        if n > 0 && queue.send(Chunk { due, bytes: buffer[..n].to_vec() }).await.is_err() {
+            return Ended::Broken;
+        }
+        if torn {
+            Counters::add(&counters.torn, 1);
+            // The last bytes are still being delivered.
+            sleep(Duration::from_millis(2)).await;
+            return Ended::Broken;
+        }
+    }
+}
+
 async fn writing(
     mut arriving: mpsc::Receiver<Chunk>,
     mut to: OwnedWriteHalf,
     rule: &watch::Receiver<Rule>,
-    way: impl Fn(Rule) -> LinkState,
+    direction: impl Fn(Rule) -> LinkState,
     counters: &Counters,
 ) -> Ended {
     while let Some(Chunk { due, bytes }) = arriving.recv().await {
         if due > Instant::now() {
             sleep_until(due).await;
         }
+
         let mut rest = &bytes[..];
         while !rest.is_empty() {
-            let now = way(*rule.borrow());
+            let now = direction(*rule.borrow());
             let part = match now {
                 LinkState::Throttle(rate) => {
                     // Each chunk holds the bytes for 1/50 of a second.
@@ -151,6 +165,7 @@ async fn writing(
                 }
                 _ => rest.len(),
             };
+
             if to.write_all(&rest[..part]).await.is_err() {
                 return Ended::Broken;
             }
@@ -158,6 +173,7 @@ async fn writing(
             rest = &rest[part..];
         }
     }
+
     // Close only this direction: a client that has finished sending may still wait for the response.
     if to.shutdown().await.is_err() { Ended::Broken } else { Ended::Closed }
 }

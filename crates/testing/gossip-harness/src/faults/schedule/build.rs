@@ -30,8 +30,9 @@ const _: () = assert!(STRONG_SKEW_PPM < 1_000_000, "a slow clock must still move
 /// The longest default time between two faults.
 pub(super) const LONGEST_CALM_MS: u64 = 3_500;
 
-/// Longer than the failure detector needs: 30 s for a suspicion that no other node confirms. At the default rates it is also long
-/// enough for log compaction, so that the node catches up from a snapshot.
+/// Longer than the failure detector needs: 30 s for a suspicion that no other node confirms.
+/// At the default rates it is also long enough for log compaction,
+/// so that the node catches up from a snapshot.
 pub(super) const LONG_FAULT_MS: u64 = 45_000;
 
 /// Longer than the 15 s within which a slow leader must hand over.
@@ -246,8 +247,8 @@ impl Plan {
         nodes
     }
 
-    /// Slow syncs leave more writes unsynced at the moment of the power loss. A follower that acknowledges too early is detected
-    /// only if the leader, which has the write, stays down.
+    /// Slow syncs leave more writes unsynced at the moment of the power loss.
+    /// A follower that acknowledges too early is detected only if the leader, which has the write, stays down.
     fn power_loss(&mut self, at: u64) -> u64 {
         let all: Vec<FaultTarget> = (0..self.shape.nodes).map(FaultTarget::Node).collect();
         let (slow, victims) = match self.round % 4 {

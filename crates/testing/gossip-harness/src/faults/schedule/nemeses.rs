@@ -7,8 +7,8 @@ use gossip_check::faults::Fault;
 /// The smallest cluster with a ring partition. On three nodes, a ring cuts no link.
 pub const RING_NODES: usize = 5;
 
-/// A sequence of faults that must not overlap each other. Tracks are planned in this order, because membership changes depend
-/// on the others.
+/// A sequence of faults that must not overlap each other.
+/// Tracks are planned in this order, because membership changes depend on the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Track {
     Links,
@@ -281,7 +281,8 @@ impl Nemesis {
         self.min_nodes().max(3)
     }
 
-    /// Whether monotonic rates stay within the drift margin, so that two holders must never rely on their leases at once.
+    /// Whether monotonic rates stay within the drift margin,
+    /// so that two holders must never rely on their leases at once.
     pub fn rates_are_sane(self) -> bool {
         !self.parts().contains(&Nemesis::ClockSkewStrong)
     }

@@ -104,6 +104,7 @@ struct Program {
 pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
     let mut rng = Stream::new(seed, "combined-2");
     let mut programs = programs(nemesis, &mut rng, period.start);
+
     // The flaky-links nemesis also injects client faults.
     let has_flaky_links = nemesis.parts().contains(&Nemesis::FlakyLinks);
     let mut own = vec![
@@ -114,6 +115,7 @@ pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Sha
         (Track::Members, Turn::Of(Nemesis::Membership)),
     ];
     own.extend((!has_flaky_links).then_some((Track::Clients, Turn::ClientFault)));
+
     // Even the shortest run has a kill or a pause during a partition.
     let first = *rng.pick(&[Track::Kills, Track::Pauses]);
     for (track, turn) in own {
@@ -129,6 +131,7 @@ pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Sha
             program.turns.push(turn);
         }
     }
+
     let mut long = [Track::Links, Track::Kills, Track::Pauses];
     if options.long_faults {
         stagger_long_faults(&mut programs, &long);
@@ -136,11 +139,13 @@ pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Sha
         rng.shuffle(&mut long);
         programs.entry(long[0]).or_default().long_round = Some(2);
     }
+
     // Drawn last, so that the other faults are the same with and without slow disks.
     if options.slow_disks {
         let start = period.start + rng.between(500, 4 * shape.lease_ms);
         programs.entry(Track::Disks).or_insert(Program { start, ..Program::default() }).turns.push(Turn::SlowDisk);
     }
+
     draw(options, &programs, seed, shape, period.end)
 }
 
@@ -183,6 +188,7 @@ fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape:
             _ => (Vec::new(), 0),
         };
         let feasible = |at: u64| next_moment(&outages, tolerated, at);
+
         let mut plan = Plan::new(track.stream(seed), shape, options.interval_ms);
         let mut at = program.start;
         for (number, turn) in program.turns.iter().cycle().enumerate() {
@@ -195,6 +201,7 @@ fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape:
             if options.extends && track != Track::Disks {
                 plan.maybe_extend(at, EXTENDED_PERCENT);
             }
+
             let length = turn.draw(&mut plan, at);
             let mut fault = std::mem::take(&mut plan.steps);
             if at + length > end {
@@ -205,6 +212,7 @@ fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape:
             }
             at = fault.iter().map(|step| step.at_ms).max().unwrap_or(at);
             steps.extend(fault);
+
             // A track is active for about a third of the time, so that the cluster usually has a majority.
             let ends_round = (number + 1) % program.turns.len() == 0;
             at += plan.calm(Nemesis::None) * if ends_round { 3 } else { 1 };

@@ -79,6 +79,7 @@ impl Parser<'_> {
         let f = field(step, "f")?;
         let value = step.get("value").unwrap_or(&Value::Nil);
         let workers = value.get("workers");
+
         let action = match (f.name().unwrap_or_default(), workers) {
             ("start-partition", _) => {
                 Action::StartPartition(self.cut(field(value, "cut")?)?, how(field(value, "how")?)?)

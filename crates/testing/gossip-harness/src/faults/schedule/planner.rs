@@ -56,7 +56,8 @@ impl Planner {
         (is_combined(nemesis) || self.version > Planner::UNNAMED).then_some(self.version)
     }
 
-    /// Whether some faults and calms outlast the bounds of availability, and the seed selects more of the nodes' limits.
+    /// Whether some faults and calms outlast the bounds of availability,
+    /// and the seed selects more of the nodes' limits.
     pub fn tests_limits(&self) -> bool {
         self.version >= 4
     }
@@ -354,6 +355,7 @@ mod tests {
                     version: 1 + options / 8,
                     ..Planner::default()
                 };
+
                 let limit = planner.cycle_ms(nemesis, SHAPE.lease_ms);
                 for seed in 0..10 {
                     let schedule = planner.build(nemesis, seed, Shape { time_limit_ms: limit, ..SHAPE });

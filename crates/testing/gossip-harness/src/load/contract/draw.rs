@@ -1,5 +1,5 @@
-//! Draws the next mutation from the model's state. Most requests suit their run's status, so that runs go through their whole
-//! life. The others are any request at all.
+//! Draws the next mutation from the model's state. Most requests suit their run's status,
+//! so that runs go through their whole life. The others are any request at all.
 
 use gossip_check::service::{
     Bytes, Id, Item, Kind, LeaseId, Mutation, QuotaChange, Range, Request, Root, Run, Shard, Status, Write,
@@ -96,6 +96,7 @@ impl Tenant {
             }
             Some(run) => self.work(rng, run),
         };
+
         self.request(rng, name, mutation)
     }
 
@@ -160,7 +161,8 @@ fn quotas([bytes, shards, runs]: [Option<u64>; 3]) -> QuotaChange {
     QuotaChange { is_for_tenant: true, cluster_bytes: None, bytes, shards, runs }
 }
 
-/// A request with about the most shards or items. Its run does not exist, so the reason shows whether its size was accepted.
+/// A request with about the most shards or items.
+/// Its run does not exist, so the reason shows whether its size was accepted.
 fn largest(rng: &mut Stream) -> Mutation {
     let names = (0..near(rng, PER_REQUEST)).map(|number| format!("{number:x}"));
     if rng.chance(50) {

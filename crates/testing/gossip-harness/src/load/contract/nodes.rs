@@ -1,5 +1,5 @@
-//! Calls the RPCs that concern nodes. It requests only changes that must be rejected or have no effect, because the real ones
-//! belong to the nemesis.
+//! Calls the RPCs that concern nodes. It requests only changes that must be rejected or have no effect,
+//! because the real ones belong to the nemesis.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -60,6 +60,7 @@ impl Observer {
     async fn probe(&mut self, node: usize, rng: &mut Stream) -> Outcome<()> {
         let NodeAddress { name, address } = self.wire.nodes[node].clone();
         let (absent, op_id) = ("absent".to_owned(), format!("{:032x}", rng.wide()));
+
         match rng.below(9) {
             0 => self.status(node).await.map(drop),
             1 => self.members(node).await,
@@ -154,7 +155,8 @@ impl Observer {
         self.check(RPC, is_correct, &view)
     }
 
-    /// Compares the nodes that reach one entry in time. A difference may be gone by the end of the run, after a snapshot.
+    /// Compares the nodes that reach one entry in time.
+    /// A difference may be gone by the end of the run, after a snapshot.
     async fn digests(&mut self, node: usize) -> Outcome<()> {
         const RPC: &str = "ClusterService/Digest";
         let index = self.status(node).await?.applied_index + DIGEST_LEAD;

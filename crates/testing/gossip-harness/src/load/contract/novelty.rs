@@ -1,5 +1,6 @@
-//! Steers the load towards the outcomes that it has seen least. Random requests rarely reach those that need several steps, such as
-//! unparking a shard, because a fault soon ends the tenant.
+//! Steers the load towards the outcomes that it has seen least.
+//! Random requests rarely reach those that need several steps, such as unparking a shard,
+//! because a fault soon ends the tenant.
 
 use std::collections::HashMap;
 
@@ -21,8 +22,8 @@ const DEAD_END_WEIGHT: u64 = 60;
 pub(super) struct Novelty(HashMap<[&'static str; 2], u64>);
 
 impl Novelty {
-    /// The tenant's next request. One in three is not steered, so that common outcomes still meet many states. Nor is a malformed
-    /// one replaced, because many different limits share one outcome.
+    /// The tenant's next request. One in three is not steered, so that common outcomes still meet many states.
+    /// Nor is a malformed one replaced, because many different limits share one outcome.
     pub(super) fn draw(&mut self, tenant: &Tenant, rng: &mut Stream) -> Request {
         let first = tenant.draw(rng);
         let count = if rng.chance(33) || !malformed(&first).is_empty() { 1 } else { CANDIDATES };

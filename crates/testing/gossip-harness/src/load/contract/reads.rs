@@ -41,9 +41,11 @@ impl Tenant {
         let node = wire.any_node(rng);
         let (tenant, run) = (self.name.to_string(), self.any_run(rng).to_string());
         let name = run.clone();
+
         let fresh = *rng.pick(&[C::Unspecified, C::Linearizable, C::AtLeast, C::Stale]);
         let consistency = if rng.chance(3) { UNKNOWN_VARIANT } else { fresh.into() };
         let at_least = if fresh == C::AtLeast { self.index } else { 0 };
+
         let shards = || self.run(&name).into_iter().flat_map(|run| run.shards.keys());
         let shard = any(rng, shards()).filter(|_| rng.chance(90)).map_or("absent".into(), ToString::to_string);
         let rows = if rng.chance(50) { shards().count() } else { self.model.runs().count() };
@@ -61,6 +63,7 @@ impl Tenant {
                 self.check_read(wire, read, response.map(|response| (response.read, response)), $expected)
             }};
         }
+
         match rng.below(11) {
             0 => read!("RunService/GetRun", is_long, GetRunRequest { tenant, run } -> GetRunResponse, |own, seen| {
                 Ok(v1::GetRunResponse { run: Some(own.run_view(&name, seen.run.as_ref())?), read: seen.read })
@@ -188,6 +191,7 @@ impl Tenant {
             Err(Failed::Unknown) => return Err(Failed::NotServed),
             Err(other) => return Err(other),
         };
+
         let expected = match position {
             _ if is_invalid => Err("invalid-argument"),
             None => return wrong(format!("the response has no log position: {}", tenant::brief(&format!("{seen:?}")))),
@@ -201,6 +205,7 @@ impl Tenant {
                 expected(self, seen.as_ref().unwrap_or(&R::default()))
             }
         };
+
         let expected = expected.map_err(str::to_owned);
         if seen != expected {
             return wrong(format!("at entry {}, {}", self.index, difference(&seen, &expected)));

@@ -25,6 +25,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
     let (tenant, run, op_id) = (request.tenant.to_string(), request.run.to_string(), request.op_id.to_string());
     let node = wire.leader();
     let mut rpc;
+
     // Each arm has the RPC, its request's own fields, and the answer that the response stands for.
     macro_rules! call {
         ($rpc:literal, $request:ident { $($fields:tt)* }, |$response:ident: $kind:ident| $answer:expr) => {
@@ -36,16 +37,19 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
             ($response.write, $answer)
         }};
     }
+
     macro_rules! on_run {
         ($rpc:literal, $request:ident { $($fields:tt)* }) => {
             call!($rpc, $request { $($fields)* }, |response: RunResponse| run_answer(response.run.unwrap_or_default())?)
         };
     }
+
     macro_rules! on_pool {
         ($rpc:literal, $request:ident { $($fields:tt)* }) => {
             call!($rpc, $request { $($fields)* }, |response: PoolResponse| Answer::Done)
         };
     }
+
     macro_rules! of_worker {
         ($method:ident, $request:ident { $($fields:tt)* }, |$response:ident| $answer:expr) => {{
             rpc = concat!("ShardService/", stringify!($method));
@@ -62,6 +66,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
             ($response.write, $answer)
         }};
     }
+
     let items = |items: &[Item]| items.iter().map(|item| item.bytes.to_vec()).collect();
     let (write, answer) = match &request.mutation {
         Mutation::CreateRun { metadata } => {
@@ -179,6 +184,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
         }
         Mutation::Tick { .. } => unreachable!("only a leader proposes ticks"),
     };
+
     let write = write.ok_or_else(|| Failed::wrong(format!("the response to {rpc} has no log position")))?;
     Ok(Answered { rpc, answer, write })
 }

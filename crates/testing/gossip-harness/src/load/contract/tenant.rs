@@ -88,8 +88,8 @@ impl Tenant {
         Request { tenant: self.name.clone(), run: run.into(), op_id: format!("{:032x}", rng.wide()).into(), mutation }
     }
 
-    /// The requests that replace this tenant's runs by an empty one, the first request last. Too many tenants without any run
-    /// would raise the fences of new tenants.
+    /// The requests that replace this tenant's runs by an empty one, the first request last.
+    /// Too many tenants without any run would raise the fences of new tenants.
     pub(super) fn cleanup(self, rng: &mut Stream) -> Vec<Request> {
         let runs = self.model.runs().map(|([_, run], _)| run).filter(|run| ***run != *values::LOCKS);
         let mutations = || [Mutation::DeleteRun, Mutation::CancelRun { reason: "abandoned".into() }];

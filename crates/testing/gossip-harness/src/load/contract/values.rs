@@ -79,7 +79,8 @@ fn processed(shard: &Shard) -> &[u8] {
     shard.cursor.as_ref().map_or(&shard.range.start, |cursor| &cursor.key)
 }
 
-/// A key near the shard's cursor or bounds in `percent` of the cases. Otherwise it continues the cursor with a byte from `next`.
+/// A key near the shard's cursor or bounds in `percent` of the cases.
+/// Otherwise it continues the cursor with a byte from `next`.
 fn key(rng: &mut Stream, shard: &Shard, percent: u64, next: [u64; 2]) -> Bytes {
     if rng.chance(percent) {
         let landmark = *rng.pick(&[processed(shard), processed(shard), &shard.range.start, &shard.range.end]);

@@ -1,5 +1,5 @@
-//! Sends each request once, to one node. It checks every error against the error table, and every response against the caller's
-//! rights.
+//! Sends each request once, to one node.
+//! It checks every error against the error table, and every response against the caller's rights.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -185,6 +185,7 @@ impl Wire {
         let not_denied = |what: &str| {
             Failed::wrong(format!("{rpc} {what} for the role {role:?}, but must fail with {}", denial.unwrap_or("?")))
         };
+
         let error = match response {
             Ok(_) if denial.is_some() => return Err(not_denied("succeeded")),
             Ok(response) => return Ok(response),
@@ -195,12 +196,14 @@ impl Wire {
             self.avoid(node);
             return Err(Failed::Unknown);
         }
+
         let matches =
             |row: &&errors::Reason| row.code == error.code && row.definite.is_none_or(|is| is == error.definite);
         let Some(row) = errors::reason(&error.reason).filter(matches) else {
             return Err(Failed::wrong(format!("{rpc} failed with an error that is not in the table: {error:?}")));
         };
         self.coverage.saw(row);
+
         if row.again != Again::No || row.name == "LEVEL_TOO_LOW" {
             let hint = error.metadata.get("leader").and_then(|name| self.nodes.iter().position(|n| n.name == *name));
             match (row.again, hint) {
@@ -210,6 +213,7 @@ impl Wire {
             }
             return Err(if error.definite { Failed::NotServed } else { Failed::Unknown });
         }
+
         match denial {
             None => Err(Failed::Rejected(error.into())),
             Some(reason) if reason == row.name => {

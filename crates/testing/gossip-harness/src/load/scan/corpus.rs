@@ -114,12 +114,14 @@ pub(super) fn content(random: &mut Stream, tokens: &[String]) -> (String, Vec<St
             });
         }
     }
+
     let mut text = String::new();
     let mut locations = Vec::new();
     for line in 0..lines {
         let words = random.between(1, 12);
         let at = planted.contains(&line).then(|| random.below(words));
         let mut column = 1;
+
         for word in 0..words {
             let word = if at == Some(word) {
                 locations.push(format!("token {}:{column}", line + 1));
@@ -134,6 +136,7 @@ pub(super) fn content(random: &mut Stream, tokens: &[String]) -> (String, Vec<St
                 column += 1;
             }
         }
+
         if line + 1 < lines || random.chance(50) {
             text.push('\n');
         } else {

@@ -49,6 +49,7 @@ fn history(random: &mut Stream, tokens: &[String]) -> (String, Vec<Vec<String>>)
     let mut script = String::new();
     let mut trees: Vec<Tree> = Vec::new();
     let mut findings = Vec::new();
+
     for number in 0..COMMITS {
         script += &commit_header(number);
         let mut tree = Tree::new();
@@ -57,6 +58,7 @@ fn history(random: &mut Stream, tokens: &[String]) -> (String, Vec<Vec<String>>)
             _ = writeln!(script, "from :{}", parent + 1);
             tree.clone_from(&trees[parent]);
         }
+
         // A path is never reused, so no finding repeats an earlier one.
         let path = format!("d{}/f{number}", random.below(3));
         let existing = tree.keys().nth(random.below(tree.len().max(1) as u64) as usize).cloned();
@@ -92,6 +94,7 @@ fn history(random: &mut Stream, tokens: &[String]) -> (String, Vec<Vec<String>>)
                 adds_secrets = true;
             }
         }
+
         _ = writeln!(script, "\nget-mark :{}", number + 1);
         let added = tree.get(&path).filter(|_| adds_secrets).into_iter().flat_map(|(_, locations)| locations);
         findings.push(added.map(|location| format!("{path} {location}")).collect());

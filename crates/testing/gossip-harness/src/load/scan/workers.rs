@@ -119,6 +119,7 @@ impl Workers {
                 self.last_error = Some(message);
                 worker.recovers_at = Some(now + RESTART);
             }
+
             if worker.recovers_at.is_none_or(|time| now < time) || has_ended {
                 continue;
             }
@@ -132,6 +133,7 @@ impl Workers {
             };
             self.recorder.nemesis(f, vec![worker.name.clone()].into(), None);
         }
+
         if self.cut.is_some_and(|until| until <= now) {
             self.reconnect();
         }
@@ -148,9 +150,10 @@ impl Workers {
         if !self.is_fresh && self.disk.is_some() && self.random.chance(50) {
             return self.lose_power().await;
         }
+
         let victim = self.random.below(WORKERS as u64) as usize;
-        // Each scan's first fault pauses a holder until its lease has expired. That leaves an uncommitted page, which the report
-        // must ignore.
+        // Each scan's first fault pauses a holder until its lease has expired.
+        // That leaves an uncommitted page, which the report must ignore.
         let is_first = std::mem::take(&mut self.is_fresh);
         let all = is_first || self.random.chance(30);
         let kind = if is_first { 2 } else { self.random.below(if self.links.is_empty() { 4 } else { 5 }) };
@@ -159,6 +162,7 @@ impl Workers {
         } else {
             self.past_a_lease()
         };
+
         if kind == 4 {
             self.links.iter().for_each(|link| link.set(Rule::both(LinkState::Drop)));
             let nodes: Vec<String> = (0..self.links.len()).map(node_name).collect();
@@ -178,6 +182,7 @@ impl Workers {
                 }
             }
         }
+
         self.next_fault = now + duration + self.interval();
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Takes linearizable backups from every node under load. Each must be intact, and include every write acknowledged before it.
+//! Takes linearizable backups from every node under load.
+//! Each must be intact, and include every write acknowledged before it.
 
 use std::time::Duration;
 
@@ -45,7 +46,8 @@ pub(super) async fn download(client: Client) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Returns `false` for an incomplete backup: a node that stops ends the stream early, and no program accepts the result.
+/// Returns `false` for an incomplete backup:
+/// a node that stops ends the stream early, and no program accepts the result.
 fn check(backup: &[u8], committed: u64) -> Result<bool, String> {
     if gossip_common::backup::head(backup).is_ok_and(|(_, length)| (backup.len() as u64) < length) || backup.is_empty()
     {

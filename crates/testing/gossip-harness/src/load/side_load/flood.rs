@@ -1,7 +1,7 @@
 //! `--flood`: one tenant fills its byte quota, and floods the cluster with requests that must be rejected.
 //!
-//! The quota is filled before the first grant, so nothing that the tenant's holder does can make room again. Every later request
-//! that adds data must therefore fail, and every request of the holder must succeed.
+//! The quota is filled before the first grant, so nothing that the tenant's holder does can make room again.
+//! Every later request that adds data must therefore fail, and every request of the holder must succeed.
 
 mod growth;
 
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{RETRY_DELAY, Violations, join_all, until_over};
+use super::{RETRY_DELAY, Violations, join_all, until_load_ends};
 
 /// The flooding tenant.
 pub const TENANT: &str = "flood";
@@ -77,8 +77,8 @@ struct Counts {
 }
 
 impl Flood {
-    /// Fills the tenant's quota. Then starts its callers, and a holder whose work lasts for `duration`. They stop when `over`
-    /// becomes true.
+    /// Fills the tenant's quota. Then starts its callers, and a holder whose work lasts for `duration`.
+    /// They stop when `load_ended` becomes true.
     ///
     /// # Errors
     /// The quota could not be reached.
@@ -87,23 +87,24 @@ impl Flood {
         tls: Option<&Tls>,
         callers: usize,
         duration: Duration,
-        over: &watch::Receiver<bool>,
+        load_ended: &watch::Receiver<bool>,
     ) -> Result<Flood> {
         let client = Client::lazy_tls(endpoints.to_vec(), Options::tenant(TENANT), tls.cloned())?;
         let tenant = Tenant { client, violations: Violations::default(), counts: Arc::default() };
         timeout(LIMIT, tenant.fill()).await.context("timed out; every node must support cluster level 3")??;
         let mut growing = JoinSet::new();
         if let Some(other) = timeout(LIMIT, tenant.grow_another()).await.context("reaching a ceiling")?? {
-            let over = over.clone();
-            growing.spawn(other.finish_run(duration, move || *over.borrow()));
+            let load_ended = load_ended.clone();
+            growing.spawn(other.finish_run(duration, move || *load_ended.borrow()));
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(until_over(over.clone(), tenant.clone().hold(duration)));
-        let (flooder, endpoints, tls, over) = (tenant.clone(), endpoints.to_vec(), tls.cloned(), over.clone());
+        tasks.spawn(until_load_ends(load_ended.clone(), tenant.clone().hold(duration)));
+        let (flooder, endpoints, tls, load_ended) =
+            (tenant.clone(), endpoints.to_vec(), tls.cloned(), load_ended.clone());
         // On a shared runtime, thousands of callers would delay the workload, which would look like an outage.
         tasks.spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(until_over(over, flooder.flood(endpoints, tls, callers)))
+            runtime.block_on(until_load_ends(load_ended, flooder.flood(endpoints, tls, callers)))
         });
         Ok(Flood { tenant, callers, tasks, growing })
     }

@@ -1,8 +1,10 @@
-//! Workers that rely on `LeaseGuard` and `Client::work`. There are more workers than shards, so one always waits for a lease.
+//! Workers that rely on `LeaseGuard` and `Client::work`.
+//! There are more workers than shards, so one always waits for a lease.
 //!
-//! The time during which a guard reports its lease as valid is recorded as a `section`, and sections must not overlap (invariant
-//! S1). Some holders are disconnected in the middle of their work, and continue for as long as their guard allows. Finally, every
-//! key of a completed shard must have been processed.
+//! The time during which a guard reports its lease as valid is recorded as a `section`,
+//! and sections must not overlap (invariant S1). Some holders are disconnected in the middle of their work,
+//! and continue for as long as their guard allows.
+//! Finally, every key of a completed shard must have been processed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -67,11 +69,13 @@ impl Guards {
         let impatient = Options { attempt: SHORT_TIMEOUT, deadline: 2 * SHORT_TIMEOUT, ..defaults.clone() };
         let connect = |options| Client::lazy_tls(client.endpoints().to_vec(), options, self.context.tls.clone());
         let clients = [client.clone(), connect(defaults)?, connect(impatient)?];
+
         let name = format!("g{number}");
         let names = self.context.nodes.iter().map(|node| &node.name);
         let links: Vec<_> = names.zip(self.context.open_links().await?).collect();
         let mut rng = Stream::new(self.context.seed, &format!("guard-{number}"));
         let mut generation = 0;
+
         loop {
             let run = format!("guarded-{generation}");
             match ensure_run(&client, &run, shards(&run)).await {
@@ -85,12 +89,14 @@ impl Guards {
                     continue;
                 }
             }
+
             let lease = Duration::from_millis(rng.between(600, 1_500));
             let uses_work = rng.chance(50);
             let fault = Rule {
                 forward: *rng.pick(&[LinkState::Drop, LinkState::Drop, LinkState::Pass]),
                 backward: LinkState::Drop,
             };
+
             let unpinned = rng.pick(&clients);
             // A client that follows redirects would bypass the link, so this one is pinned to the leader.
             let leader = if rng.chance(40) { client.status().await.ok().map(|status| status.leader) } else { None };
@@ -98,6 +104,7 @@ impl Guards {
             let client = link.map_or_else(|| unpinned.clone(), |link| client.pinned(&link.address().to_string()));
             // This load loses leases on purpose.
             let client = client.on_warning(|_| {});
+
             let attempt = Attempt {
                 guards: &self,
                 process: FirstProcess::Guards as i64 + number as i64,
@@ -111,6 +118,7 @@ impl Guards {
                     attempt.with_guard(&client, &run, &name).await
                 }
             };
+
             // Real applications may also cancel these futures.
             if !matches!(timeout(4 * lease, work).await, Ok(Ok(()))) {
                 sleep(RETRY_DELAY).await;

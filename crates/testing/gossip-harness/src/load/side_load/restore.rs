@@ -1,7 +1,7 @@
 //! Restores a second cluster from a backup of the first, after the load.
 //!
-//! The restored cluster must have the same runs and shards. It must reject the original's leases, and its fences and log indexes must
-//! exceed all that the original issued, even after the backup.
+//! The restored cluster must have the same runs and shards. It must reject the original's leases,
+//! and its fences and log indexes must exceed all that the original issued, even after the backup.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,8 +25,8 @@ const SHARD: &str = "all";
 /// A lease length that does not expire during the check.
 const LEASE: Duration = Duration::from_secs(300);
 
-/// The number of grants after the backup. It is large enough that the restored cluster's first log entries cannot catch up with
-/// the original cluster's log index.
+/// The number of grants after the backup. It is large enough that the restored cluster's first log entries
+/// cannot catch up with the original cluster's log index.
 const LATER_GRANTS: usize = 16;
 
 /// A description of each run and shard, by its path.

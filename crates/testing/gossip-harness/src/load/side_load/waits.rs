@@ -1,4 +1,5 @@
-//! Times what applications wait for, with a client that has the default options. The checker judges the times (invariant A3).
+//! Times what applications wait for, with a client that has the default options.
+//! The checker judges the times (invariant A3).
 
 use std::pin::pin;
 use std::time::Duration;
@@ -79,6 +80,7 @@ pub(super) async fn run(context: Context, kind: Kind, violations: Violations) ->
         links = context.open_links().await?;
         endpoints = links.iter().map(|link| link.address().to_string()).collect();
     }
+
     let mut rng = Stream::new(context.seed, &format!("wait-{}", kind.name()));
     for number in (0..RUNS).cycle() {
         // A watch stays at the first node that serves it.
@@ -92,6 +94,7 @@ pub(super) async fn run(context: Context, kind: Kind, violations: Violations) ->
             run: format!("{}-{number}", kind.name()),
             claims: rng.chance(50),
         };
+
         let value = Value::map([("for", Value::keyword(kind.name()))]);
         let call = context.recorder.invoke(FirstProcess::Waits as i64 + kind as i64, "wait", value);
         match round.play(kind, &mut rng).await {
@@ -206,6 +209,7 @@ impl Round<'_> {
             drop(sender);
             std::future::pending().await
         };
+
         let changing = async {
             let mut last = (0, false);
             for number in 1..=count {
@@ -216,6 +220,7 @@ impl Round<'_> {
                 sleep(2 * SHORT_LEASE).await;
                 self.change_run(rng).await?;
                 let change = self.holder.get_run(&self.run, Consistency::Linearizable).await?.value.changed_at;
+
                 let (due, slow) = (self.recorder.now(), self.after(SLOW));
                 last = (due, matches!(timeout(MAX_WAIT, seen.wait_for(|seen| *seen >= change)).await, Ok(Ok(_))));
                 if !last.1 || self.recorder.now() > slow {
@@ -224,6 +229,7 @@ impl Round<'_> {
             }
             Ok(last)
         };
+
         tokio::select! {
             outcome = changing => outcome,
             never = watching => never,

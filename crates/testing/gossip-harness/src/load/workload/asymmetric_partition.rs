@@ -1,11 +1,11 @@
 //! `asymmetric-partition`: one-way links, or one node that connects two otherwise separated sides.
 //!
-//! A leader that can send but not receive still looks alive to its followers. A request may also arrive while its response is
-//! lost. So this workload writes more and waits less than `full-partition`. It finishes shards, and retries lost requests at any
-//! node.
+//! A leader that can send but not receive still looks alive to its followers.
+//! A request may also arrive while its response is lost. So this workload writes more and waits less
+//! than `full-partition`. It finishes shards, and retries lost requests at any node.
 //!
-//! Violations: two holders (invariant S1), an op id applied twice after a lost response (S5), a change to a finished shard (S3),
-//! or a stale read from a deposed leader (linearizability).
+//! Violations: two holders (invariant S1), an op id applied twice after a lost response (S5),
+//! a change to a finished shard (S3), or a stale read from a deposed leader (linearizability).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

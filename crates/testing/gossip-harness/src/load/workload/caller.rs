@@ -53,11 +53,11 @@ pub struct Start {
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub(super) client: Client,
-    /// The client that sends duplicates. It has its own connections and prefers another node, so that duplicates take a different
-    /// route.
+    /// The client that sends duplicates. It has its own connections and prefers another node,
+    /// so that duplicates take a different route.
     duplicate: Client,
-    /// A client with default options, which waits long enough for a commit on slow disks. It resends one call at a time,
-    /// because its many retries would otherwise overload the nodes during an outage.
+    /// A client with default options, which waits long enough for a commit on slow disks.
+    /// It resends one call at a time, because its many retries would otherwise overload the nodes during an outage.
     resender: Arc<tokio::sync::Mutex<Client>>,
     endpoints: Vec<String>,
     recorder: Recorder,
@@ -219,7 +219,7 @@ impl Caller {
 
             // One attempt may be rejected while another is still on its way.
             let is_open = is_undecided(&answer);
-            if note(&self.recorder, call, answer) && !is_open {
+            if record_completion(&self.recorder, call, answer) && !is_open {
                 return;
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -253,7 +253,7 @@ impl Caller {
             };
 
             let is_open = is_undecided(&answer);
-            if note(&caller.recorder, call, answer) {
+            if record_completion(&caller.recorder, call, answer) {
                 caller.duplicates.note_answered();
             }
             // The original's response does not decide this: after a rejection, the duplicate can still take effect.
@@ -283,7 +283,7 @@ fn is_undecided<T>((outcome, _): &Placed<T>) -> bool {
 }
 
 /// Records the completion of a background call. Returns whether the service has processed it.
-fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T>) -> bool {
+fn record_completion<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T>) -> bool {
     let call = call.at(place.as_ref().map(log));
     match outcome {
         Ok(answer) => {

@@ -172,7 +172,8 @@ impl Caller {
         self.start(run, shards).await
     }
 
-    /// Creates an empty run with a request that is never retried or duplicated. A late copy could recreate the run after its deletion.
+    /// Creates an empty run with a request that is never retried or duplicated.
+    /// A late copy could recreate the run after its deletion.
     ///
     /// # Errors
     /// The reason for the failure. The run may still have been created.

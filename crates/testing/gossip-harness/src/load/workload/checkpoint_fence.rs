@@ -1,8 +1,9 @@
 //! `checkpoint-fence`: checkpoints by holders, by former holders and by retries.
 //!
-//! Workers also write after their deadline, repeat requests after the lease has ended, reuse op ids and send invalid cursors.
-//! Violations: a cursor that moves back or leaves its range (invariant S7), an accepted stale fence (S2), an op id with two
-//! effects or two payloads (S5), or a lost checkpoint (S8). The verdict is unknown unless a lease expires.
+//! Workers also write after their deadline, repeat requests after the lease has ended, reuse op ids
+//! and send invalid cursors. Violations: a cursor that moves back or leaves its range (invariant S7),
+//! an accepted stale fence (S2), an op id with two effects or two payloads (S5), or a lost checkpoint (S8).
+//! The verdict is unknown unless a lease expires.
 
 use gossip_check::guarantees::Invariant;
 

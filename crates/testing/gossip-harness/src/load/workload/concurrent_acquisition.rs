@@ -1,6 +1,7 @@
 //! `concurrent-acquisition`: all workers compete for the same shard at once, with and without queueing.
 //!
-//! Violations: two holders (invariant S1), fences out of order (S2), or a wrong grant to a queued request (linearizability).
+//! Violations: two holders (invariant S1), fences out of order (S2),
+//! or a wrong grant to a queued request (linearizability).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -1,8 +1,8 @@
 //! `crash-recovery`: a steady stream of writes. Every acknowledged write must survive.
 //!
-//! Workers use every shard operation, write late, and retry requests. The load moves on to fresh runs, and the final reads cover
-//! all of them. Violations: an acknowledged cursor, terminal state, fence or split that is lost (invariant S8) or reverted (S3,
-//! S7).
+//! Workers use every shard operation, write late, and retry requests. The load moves on to fresh runs,
+//! and the final reads cover all of them. Violations: an acknowledged cursor, terminal state, fence or split
+//! that is lost (invariant S8) or reverted (S3, S7).
 
 use gossip_check::guarantees::Invariant;
 

@@ -1,8 +1,8 @@
 //! Duplicated requests: while the fault is active, every mutation is sent twice.
 //!
-//! A duplicate has the same op id and payload. It uses its own connection, is first sent to a random node, and may be delayed
-//! beyond the lease. The history records it as a separate call by a separate process. The checker compares the two responses
-//! (invariant S5), and treats both calls as one operation (linearizability).
+//! A duplicate has the same op id and payload. It uses its own connection, is first sent to a random node,
+//! and may be delayed beyond the lease. The history records it as a separate call by a separate process.
+//! The checker compares the two responses (invariant S5), and treats both calls as one operation (linearizability).
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -78,8 +78,8 @@ impl Duplicates {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(duplicate);
     }
 
-    /// Waits until every duplicate has completed, for at most `limit`. Returns an error for each that panicked, and one if any is
-    /// still pending.
+    /// Waits until every duplicate has completed, for at most `limit`.
+    /// Returns an error for each that panicked, and one if any is still pending.
     pub async fn end(&self, limit: Duration) -> Vec<String> {
         let mut tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         let mut wrong = Vec::new();

@@ -1,10 +1,11 @@
-//! `full-lifecycle`: every operation of the service. Main runs are completed. Side runs are alternately cancelled and failed while
-//! workers use them.
+//! `full-lifecycle`: every operation of the service. Main runs are completed.
+//! Side runs are alternately cancelled and failed while workers use them.
 //!
-//! Violations: any of invariants S1 to S8, or a shard history that is not linearizable. The verdict is unknown unless one
-//! deletion succeeds and one is rejected because its run has not ended. About one session in ten first creates a private
-//! throwaway run, tries to delete it, ends it and deletes it. Only these runs are deleted, because after an unanswered deletion
-//! the checker cannot determine whether the run exists.
+//! Violations: any of invariants S1 to S8, or a shard history that is not linearizable.
+//! The verdict is unknown unless one deletion succeeds and one is rejected because its run has not ended.
+//! About one session in ten first creates a private throwaway run, tries to delete it, ends it and deletes it.
+//! Only these runs are deleted, because after an unanswered deletion the checker cannot determine
+//! whether the run exists.
 
 use gossip_check::guarantees::Invariant;
 

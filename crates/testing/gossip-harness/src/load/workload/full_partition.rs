@@ -1,7 +1,7 @@
 //! `full-partition`: leases and reads on both sides of a complete partition.
 //!
-//! Violations: holders on both sides (invariant S1), a write that the minority accepts (S2), or a stale read (linearizability).
-//! The verdict is unknown unless a lease expires.
+//! Violations: holders on both sides (invariant S1), a write that the minority accepts (S2),
+//! or a stale read (linearizability). The verdict is unknown unless a lease expires.
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

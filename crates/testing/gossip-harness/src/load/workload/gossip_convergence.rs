@@ -1,10 +1,12 @@
-//! `gossip-convergence`: reads every node's view of the cluster while leaders and leases change. All views must converge at the end.
+//! `gossip-convergence`: reads every node's view of the cluster while leaders and leases change.
+//! All views must converge at the end.
 //!
-//! A watcher records each node's applied log index as published metadata, and reads each node's view of the others. The workers'
-//! writes advance that index.
+//! A watcher records each node's applied log index as published metadata,
+//! and reads each node's view of the others. The workers' writes advance that index.
 //!
-//! Violations: a metadata entry that a reachable node does not see within the time bound, or sees in an older version than before
-//! (invariant G2); final views that differ or lack a published entry (G1). A node without a final view has not converged.
+//! Violations: a metadata entry that a reachable node does not see within the time bound,
+//! or sees in an older version than before (invariant G2); final views that differ or lack a published entry (G1).
+//! A node without a final view has not converged.
 
 use gossip_check::guarantees::Invariant;
 

@@ -1,14 +1,15 @@
 //! `lease-exclusivity`: many workers compete for a few shards, and do two kinds of work under each lease.
 //!
-//! An *unfenced section* is protected only by the holder's local lease deadline. The holder enters and leaves it by its own
-//! clock, and the history records the true times. Sections on one shard must not overlap while clocks stay within the drift
-//! margin (invariant S1). A holder that stalls past its local deadline records the section as failed, which is not a violation.
+//! An *unfenced section* is protected only by the holder's local lease deadline.
+//! The holder enters and leaves it by its own clock, and the history records the true times.
+//! Sections on one shard must not overlap while clocks stay within the drift margin (invariant S1).
+//! A holder that stalls past its local deadline records the section as failed, which is not a violation.
 //!
-//! A *fenced effect* is a checkpoint. The service must reject one with an old fence, regardless of clock behavior (invariant S2).
-//! Some holders stall past their deadline and then write.
+//! A *fenced effect* is a checkpoint. The service must reject one with an old fence,
+//! regardless of clock behavior (invariant S2). Some holders stall past their deadline and then write.
 //!
-//! Violations: overlapping grants, local lease periods or sections (invariant S1), or an accepted stale fence (S2). Under
-//! `pause-random-node`, the verdict is unknown unless a lease expires during a pause.
+//! Violations: overlapping grants, local lease periods or sections (invariant S1), or an accepted stale fence (S2).
+//! Under `pause-random-node`, the verdict is unknown unless a lease expires during a pause.
 
 use gossip_check::guarantees::Invariant;
 

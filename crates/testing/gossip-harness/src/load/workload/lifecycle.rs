@@ -1,7 +1,8 @@
 //! The load that every workload includes, so that each run tests S1 to S4 and S7 under its faults.
 //!
-//! One client takes shard after shard through a takeover, both kinds of split and a completion. It also sends the requests
-//! that must then be rejected. It ignores their outcomes, which the history checker judges.
+//! One client takes shard after shard through a takeover, both kinds of split and a completion.
+//! It also sends the requests that must then be rejected. It ignores their outcomes,
+//! which the history checker judges.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub struct Lifecycle {
     /// Lists the runs for the final phase.
     pub rotation: Rotation,
     /// Becomes true when the load ends.
-    pub over: watch::Receiver<bool>,
+    pub load_ended: watch::Receiver<bool>,
 }
 
 impl Lifecycle {
@@ -97,6 +98,6 @@ impl Lifecycle {
     }
 
     fn is_over(&self) -> bool {
-        *self.over.borrow()
+        *self.load_ended.borrow()
     }
 }

@@ -1,7 +1,7 @@
 //! `process-pause`: holders and leaders are paused past a deadline, and then continue.
 //!
-//! Violations: an accepted late write (invariant S2, linearizability), two holders (S1), or a change to a finished shard (S3).
-//! The verdict is unknown unless a lease expires during a pause.
+//! Violations: an accepted late write (invariant S2, linearizability), two holders (S1),
+//! or a change to a finished shard (S3). The verdict is unknown unless a lease expires during a pause.
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -188,7 +188,8 @@ impl Rotation {
         self.state().parked.insert(shard.to_owned());
     }
 
-    /// Picks a shard of the run that was granted or split off. If there are children, it picks one of them half of the time.
+    /// Picks a shard of the run that was granted or split off.
+    /// If there are children, it picks one of them half of the time.
     pub(super) fn any(&self, run: &str, dice: &mut Stream) -> Option<String> {
         let state = self.state();
         let own: Vec<&String> = state.shards.iter().filter(|shard| run_of(shard) == run).collect();

@@ -1,15 +1,17 @@
-//! `scan-exactly-once`: real scanners share scans of generated files. Even when killed, paused or disconnected, they must report
-//! each secret exactly once.
+//! `scan-exactly-once`: real scanners share scans of generated files.
+//! Even when killed, paused or disconnected, they must report each secret exactly once.
 //!
-//! Three `gossip-scan work` processes scan one corpus after another (`crate::load::scan`). In addition to the nemesis's faults on the
-//! nodes, the scanners are killed, paused for longer than their leases, and disconnected from all nodes, while files change.
+//! Three `gossip-scan work` processes scan one corpus after another (`crate::load::scan`).
+//! In addition to the nemesis's faults on the nodes, the scanners are killed, paused for longer than their leases,
+//! and disconnected from all nodes, while files change.
 //! Meanwhile some workers acquire leases as in other workloads, so that the service is checked as well.
 //!
-//! Operations: plant, which records the expected findings of a corpus, and read-report; acquire, claim, checkpoint, release,
-//! replays, reads. Violations: a file that is skipped or scanned twice, a secret that is missed, reported twice or falsely
-//! reported, or a missing report (invariant S9). After the usual phases, the last scan is completed and all reports are read. The
-//! verdict is unknown unless some page was stored but its lease was lost before the commit: only such a page can be counted by
-//! mistake.
+//! Operations: plant, which records the expected findings of a corpus, and read-report;
+//! acquire, claim, checkpoint, release, replays, reads. Violations: a file that is skipped or scanned twice,
+//! a secret that is missed, reported twice or falsely reported, or a missing report (invariant S9).
+//! After the usual phases, the last scan is completed and all reports are read.
+//! The verdict is unknown unless some page was stored but its lease was lost before the commit:
+//! only such a page can be counted by mistake.
 
 use gossip_check::guarantees::Invariant;
 

@@ -1,8 +1,8 @@
 //! A worker's planned operations: sessions that are generated from the seed.
 //!
-//! A session acquires one lease, does work while holding it, and ends it. Its results depend on the service and the faults. Its
-//! plan does not, and is part of the schedule's digest. Each session has its own random stream, because the number of random
-//! values that it consumes depends on its results.
+//! A session acquires one lease, does work while holding it, and ends it.
+//! Its results depend on the service and the faults. Its plan does not, and is part of the schedule's digest.
+//! Each session has its own random stream, because the number of random values that it consumes depends on its results.
 
 use std::fmt::Write as _;
 
@@ -74,7 +74,8 @@ pub struct Session {
 pub struct Mix {
     /// The number of root shards in a main run.
     pub roots: usize,
-    /// The number of sessions, over all workers, after which the main run is replaced. It is 0 if shards are never finished.
+    /// The number of sessions, over all workers, after which the main run is replaced.
+    /// It is 0 if shards are never finished.
     pub sessions: u64,
     /// The number of root shards in a side run, or 0 for no side run.
     pub side_roots: usize,

@@ -1,7 +1,7 @@
 //! `shard-acquisition`: workers claim or acquire free shards, work briefly, and then release, complete or park them.
 //!
-//! Violations: overlapping grants of one shard (invariant S1), a fence that does not increase (S2), a grant of or change to a
-//! finished shard (S3), or a lost completion (S8).
+//! Violations: overlapping grants of one shard (invariant S1), a fence that does not increase (S2),
+//! a grant of or change to a finished shard (S3), or a lost completion (S8).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

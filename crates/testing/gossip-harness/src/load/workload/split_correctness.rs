@@ -1,7 +1,7 @@
 //! `split-correctness`: shards are split while other workers read, acquire and complete them.
 //!
-//! Violations: unsplit shards that do not cover the roots exactly in some read (invariant S4), or a write to a shard that was
-//! split (S3).
+//! Violations: unsplit shards that do not cover the roots exactly in some read (invariant S4),
+//! or a write to a shard that was split (S3).
 
 use gossip_check::guarantees::Invariant;
 

@@ -1,7 +1,7 @@
 //! Throwaway runs: a session creates a private run, tries to delete it while it is active, ends it and deletes it.
 //!
-//! Names are never reused. The session continues only if the run was created exactly once, because a late copy of that request could
-//! recreate the run after its deletion.
+//! Names are never reused. The session continues only if the run was created exactly once,
+//! because a late copy of that request could recreate the run after its deletion.
 
 use std::time::Duration;
 

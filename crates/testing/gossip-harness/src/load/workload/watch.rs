@@ -1,8 +1,9 @@
 //! Records what each node reports about itself, and its gossip view of the other nodes.
 //!
-//! Clients cannot publish gossip metadata, so the applied log index in a node's `Status` is recorded as its publication. The
-//! `leader` entry is withdrawn while a node has no leader. Views therefore need not contain that entry, but its version must
-//! never decrease in them. Views are read from `Members`.
+//! Clients cannot publish gossip metadata, so the applied log index in a node's `Status`
+//! is recorded as its publication. The `leader` entry is withdrawn while a node has no leader.
+//! Views therefore need not contain that entry, but its version must never decrease in them.
+//! Views are read from `Members`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,8 +42,8 @@ impl Watcher {
     }
 
     /// Watches until the load is over.
-    pub async fn run(mut self, over: watch::Receiver<bool>) -> Self {
-        while !*over.borrow() {
+    pub async fn run(mut self, load_ended: watch::Receiver<bool>) -> Self {
+        while !*load_ended.borrow() {
             self.publications().await;
             self.views(false).await;
             sleep(self.interval).await;
@@ -50,7 +51,8 @@ impl Watcher {
         self
     }
 
-    /// Records each node's applied index and leader. An unchanged index is recorded too, because it may show that the node is stuck.
+    /// Records each node's applied index and leader.
+    /// An unchanged index is recorded too, because it may show that the node is stuck.
     pub async fn publications(&mut self) {
         for node in &self.nodes {
             let Some(status) = self.caller.status(node).await else { continue };
@@ -69,8 +71,9 @@ impl Watcher {
         views
     }
 
-    /// After the load, reads all views until they are complete and equal, for at most `limit`. Only the last views are final. Returns
-    /// the time to converge, if they did, and an error for each view that lists a node twice.
+    /// After the load, reads all views until they are complete and equal, for at most `limit`.
+    /// Only the last views are final. Returns the time to converge, if they did,
+    /// and an error for each view that lists a node twice.
     pub async fn settle(&mut self, limit: Duration) -> (Option<Duration>, Vec<String>) {
         let begun = Instant::now();
         loop {

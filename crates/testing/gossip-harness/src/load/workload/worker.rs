@@ -34,7 +34,7 @@ pub struct Worker {
     /// Blocks the worker while it is paused.
     pub gate: PauseBarrier,
     /// Turns true when the load is over.
-    pub over: watch::Receiver<bool>,
+    pub load_ended: watch::Receiver<bool>,
     /// The worker's longest lease duration.
     pub lease: Duration,
 }
@@ -75,7 +75,7 @@ impl Worker {
     /// Works until the load is over.
     pub async fn run(mut self, pace: &RateLimiter) {
         for (number, session) in (0u64..).zip(self.mix.sessions(self.seed, self.number)) {
-            if *self.over.borrow() {
+            if *self.load_ended.borrow() {
                 return;
             }
             self.caller.begin_session(self.number, number);
@@ -111,24 +111,26 @@ impl Worker {
     /// wait.
     pub(super) async fn turn(&self, pace: &RateLimiter) {
         self.gate.pass(self.number).await;
-        let mut over = self.over.clone();
+        let mut load_ended = self.load_ended.clone();
         tokio::select! {
             () = pace.turn() => {}
-            _ = over.wait_for(|over| *over) => {}
+            _ = load_ended.wait_for(|ended| *ended) => {}
         }
     }
 
     async fn session(&mut self, mut session: Session, number: u64, run: &str, pace: &RateLimiter) -> Outcome<()> {
         self.turn(pace).await;
-        if *self.over.borrow() {
+        if *self.load_ended.borrow() {
             return Ok(());
         }
+
         if session.extra == Extra::Throwaway {
             // The session continues even if this fails.
             let _ = self.throwaway_run(number, &mut session.dice, pace).await;
         }
         let named = session.root.map(|root| root_name(run, root));
         self.aside(&mut session, run).await;
+
         let op = self.caller.op_id();
         let wait = if session.wait { self.lease / 2 } else { Duration::ZERO };
         let grant = match &named {
@@ -143,6 +145,7 @@ impl Worker {
                 return Err(reason);
             }
         };
+
         self.rotation.saw(&grant.lease.shard);
         let mut holding = HeldLease::of(op, &grant);
         let worked = self.work(&mut session, &mut holding, pace).await;
@@ -150,6 +153,7 @@ impl Worker {
             Ok(()) => self.finish(&mut session, &mut holding, pace).await,
             Err(reason) => Err(reason),
         };
+
         match session.extra {
             Extra::Replay => {
                 self.turn(pace).await;
@@ -240,15 +244,17 @@ impl Worker {
         }
     }
 
-    /// Works in steps, and checks the local lease deadline after each step and before leaving. The worker can be paused inside
-    /// the section. The section's true times are recorded, and it must not overlap another. A section that runs past the deadline
-    /// is recorded as failed, because work after the last check is at the holder's risk.
+    /// Works in steps, and checks the local lease deadline after each step and before leaving.
+    /// The worker can be paused inside the section. The section's true times are recorded,
+    /// and it must not overlap another. A section that runs past the deadline is recorded as failed,
+    /// because work after the last check is at the holder's risk.
     async fn section(&mut self, holding: &HeldLease) {
         const STEPS: u32 = 4;
         let left = holding.left();
         if left < self.lease / 10 {
             return;
         }
+
         let call = self.caller.enter(&holding.lease);
         let clock = self.caller.clock();
         let entered = clock.now().cast_signed();
@@ -259,6 +265,7 @@ impl Worker {
                 break;
             }
         }
+
         // Checks again if the worker stalled between the check and the timestamp.
         let mut believed = !holding.left().is_zero();
         let mut out = clock.now().cast_signed();
@@ -270,6 +277,7 @@ impl Worker {
                 break;
             }
         }
+
         if believed {
             call.ok(|sent| sent.with("entered", entered).with("left", out));
         } else {
@@ -281,8 +289,10 @@ impl Worker {
         let rest = holding.rest.left();
         let dice = &mut session.dice;
         if session.finish == Finish::Zombie {
+            // Outlast the lease, so that the service must reject the write below.
             sleep(holding.left() + self.lease / 4).await;
         }
+
         self.turn(pace).await;
         let op = self.caller.op_id();
         let lease = &holding.lease;

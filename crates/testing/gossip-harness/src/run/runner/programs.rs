@@ -10,7 +10,7 @@ use futures::TryFutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::CLOSERS;
+use super::FINISHERS;
 use crate::cluster::{Cluster, Watchdog};
 use crate::faults::hosts::Hosts;
 use crate::faults::power_loss::Disk;
@@ -27,7 +27,7 @@ use crate::run::spec::Spec;
 pub(super) struct Programs {
     /// Returns the failures of `gossipctl` itself.
     task: JoinSet<Result<Vec<Finding>>>,
-    over: watch::Sender<bool>,
+    load_ended: watch::Sender<bool>,
     hosts: Arc<Hosts>,
     partitions: JoinSet<Infallible>,
 }
@@ -45,11 +45,13 @@ impl Programs {
         if !spec.workload.uses_gossipctl() {
             return Ok(None);
         }
+
         let watchdog = Arc::new(Watchdog::start()?);
         let mut environment = cluster.environment();
         environment.push(watchdog.mark());
         let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.address).collect();
         let hosts = Arc::new(Hosts::open(&nodes, cluster.temporary_folder(), spec.seed).await?);
+
         let loses_power = spec.workload == Kind::JobWithFailures && spec.schedule().loses_power();
         let settings = Settings {
             binary: gossipctl::binary(&spec.binary().map_err(anyhow::Error::msg)?),
@@ -60,24 +62,26 @@ impl Programs {
             disk: loses_power.then(|| Disk::create(&cluster.temporary_folder().join("results"))).transpose()?,
             has_old_nodes: spec.old_bin.is_some(),
             recorder: recorder.clone(),
-            process: i64::try_from(spec.concurrency + CLOSERS)?,
+            process: i64::try_from(spec.concurrency + FINISHERS)?,
             step: super::process_step(spec)?,
             seed: spec.seed,
             folder: folder.to_owned(),
             watchdog,
             liveness,
         };
-        let over = watch::Sender::new(false);
+
+        let load_ended = watch::Sender::new(false);
         let mut task = JoinSet::new();
         let to_findings = |panics: Vec<String>| panics.into_iter().map(Finding::other).collect();
         match spec.workload {
-            Kind::Lock => task.spawn(lock::run(settings, over.subscribe()).map_ok(to_findings)),
-            Kind::Rebalance => task.spawn(pool::run(settings, over.subscribe())),
-            _ => task.spawn(job::run(settings, over.subscribe()).map_ok(to_findings)),
+            Kind::Lock => task.spawn(lock::run(settings, load_ended.subscribe()).map_ok(to_findings)),
+            Kind::Rebalance => task.spawn(pool::run(settings, load_ended.subscribe())),
+            _ => task.spawn(job::run(settings, load_ended.subscribe()).map_ok(to_findings)),
         };
+
         let mut partitions = JoinSet::new();
         partitions.spawn(partition(Arc::clone(&hosts), events.clone()));
-        Ok(Some(Programs { task, over, hosts, partitions }))
+        Ok(Some(Programs { task, load_ended, hosts, partitions }))
     }
 
     /// Reconnects all workers. Their clocks stay skewed.
@@ -88,7 +92,7 @@ impl Programs {
 
     /// Lets the processes finish, and records their outcomes. The faults must have ended.
     pub(super) async fn finish(mut self) -> Result<Vec<Finding>> {
-        self.over.send_replace(true);
+        self.load_ended.send_replace(true);
         self.task.join_next().await.context("the task is missing")??
     }
 }

@@ -77,15 +77,15 @@ struct RunMetadata {
     /// Absent up to release 0.5.0.
     out_of_resources: Option<bool>,
     /// False until the run has ended and its history is complete.
-    #[serde(default = "yes")]
+    #[serde(default = "ended_by_default")]
     ended: bool,
 }
 
 impl RunMetadata {
     /// Up to release 0.5.0, only messages recorded a lack of resources and the guarantee that a checker found violated.
     fn convert_messages(&mut self) {
-        let is_lack = |line: &String| line.starts_with("the machine ran out of resources");
-        self.out_of_resources = Some(self.trouble_of_harness.iter().any(is_lack));
+        let is_shortage = |line: &String| line.starts_with("the machine ran out of resources");
+        self.out_of_resources = Some(self.trouble_of_harness.iter().any(is_shortage));
         for checker in self.conditions.checkers.iter_mut().filter(|checker| checker.validity == Validity::False) {
             checker.guarantee = checker.detail.split(": ").find_map(Invariant::from_id);
         }
@@ -93,13 +93,19 @@ impl RunMetadata {
 }
 
 /// The default for `ended`: earlier builds wrote `run.json` only at the end of a run.
-fn yes() -> bool {
+fn ended_by_default() -> bool {
     true
 }
 
-fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Times, ended: bool) -> Result<String> {
+fn run_json(
+    run: &Run,
+    conditions: &Conditions,
+    diagnostics: &Diagnostics,
+    times: Times,
+    ended: bool,
+) -> Result<String> {
     let spec = &run.spec;
-    let note = RunMetadata {
+    let metadata = RunMetadata {
         workload: spec.workload.name().into(),
         nemesis: spec.nemesis.name().into(),
         nodes: spec.nodes,
@@ -127,7 +133,8 @@ fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Ti
         out_of_resources: Some(diagnostics.out_of_resources),
         ended,
     };
-    Ok(serde_json::to_string_pretty(&note)? + "\n")
+
+    Ok(serde_json::to_string_pretty(&metadata)? + "\n")
 }
 
 /// A stored run.
@@ -147,54 +154,57 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         let what = "not the folder of a `gossip-verify test` run, or the run ended before its load; use `gossip-verify check` for a history file";
         format!("reading {}: {what}", path.display())
     })?;
-    let mut note: RunMetadata = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
-    if note.out_of_resources.is_none() {
-        note.convert_messages();
+    let mut metadata: RunMetadata =
+        serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
+    if metadata.out_of_resources.is_none() {
+        metadata.convert_messages();
     }
 
     let spec = Spec {
-        workload: names::workload(&note.workload).map_err(anyhow::Error::msg)?,
-        nemesis: names::nemeses(&note.nemesis).map_err(anyhow::Error::msg)?,
-        nodes: note.nodes,
-        time_limit: note.time_limit,
-        concurrency: note.concurrency,
-        rate: note.rate,
-        seed: note.seed,
-        faults: note.faults,
+        workload: names::workload(&metadata.workload).map_err(anyhow::Error::msg)?,
+        nemesis: names::nemeses(&metadata.nemesis).map_err(anyhow::Error::msg)?,
+        nodes: metadata.nodes,
+        time_limit: metadata.time_limit,
+        concurrency: metadata.concurrency,
+        rate: metadata.rate,
+        seed: metadata.seed,
+        faults: metadata.faults,
         // The planner version matters only for a run without a stored reproduction command.
         planner: Planner { version: 1, ..Planner::default() },
         replay: None,
-        mutant: note.mutant,
-        worker: note.worker,
-        old_bin: note.old_bin,
-        tls: note.tls,
-        flood: note.flood,
-        hold_level: note.hold_level,
-        settings: note.node_flags.map(|flags| Settings::read(None, &flags)).transpose()?,
+        mutant: metadata.mutant,
+        worker: metadata.worker,
+        old_bin: metadata.old_bin,
+        tls: metadata.tls,
+        flood: metadata.flood,
+        hold_level: metadata.hold_level,
+        settings: metadata.node_flags.map(|flags| Settings::read(None, &flags)).transpose()?,
         store: folder.path().to_owned(),
     };
-    let command = note.reproduction.unwrap_or_else(|| spec.command());
-    let run = Run { digest: note.schedule_digest, command, ..Run::new(spec) };
-    let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
+
+    let command = metadata.reproduction.unwrap_or_else(|| spec.command());
+    let run = Run { digest: metadata.schedule_digest, command, ..Run::new(spec) };
+    let wall = UNIX_EPOCH + Duration::from_millis(metadata.wall_ms);
+
     let (missing_evidence, harness) =
-        note.trouble_of_harness.into_iter().partition(|line| note.missing_evidence.contains(line));
+        metadata.trouble_of_harness.into_iter().partition(|line| metadata.missing_evidence.contains(line));
     let diagnostics = Diagnostics {
-        system: note.trouble_of_nodes,
+        system: metadata.trouble_of_nodes,
         harness,
         missing_evidence,
-        notes: note.measured,
+        notes: metadata.measured,
         scan_skipped: None,
-        out_of_resources: note.out_of_resources == Some(true),
+        out_of_resources: metadata.out_of_resources == Some(true),
     };
-    let times = Times { seconds: note.load_seconds, wall };
-    Ok(StoredRun { run, diagnostics, times, conditions: note.conditions, ended: note.ended })
+    let times = Times { seconds: metadata.load_seconds, wall };
+    Ok(StoredRun { run, diagnostics, times, conditions: metadata.conditions, ended: metadata.ended })
 }
 
 /// Whether this history belongs to a run that was interrupted or is still in progress.
 pub(super) fn is_unfinished(history: &Path) -> bool {
-    let note = std::fs::read_to_string(history.with_file_name("run.json"));
-    let note = note.ok().and_then(|text| serde_json::from_str::<RunMetadata>(&text).ok());
-    history.ends_with(HISTORY) && note.is_some_and(|note| !note.ended)
+    let metadata = std::fs::read_to_string(history.with_file_name("run.json"));
+    let metadata = metadata.ok().and_then(|text| serde_json::from_str::<RunMetadata>(&text).ok());
+    history.ends_with(HISTORY) && metadata.is_some_and(|metadata| !metadata.ended)
 }
 
 pub(super) fn read_history(folder: &Folder) -> Result<Recording> {
@@ -225,7 +235,7 @@ impl Store {
     pub(super) fn begin(run: &Run, folder: &Folder, recorder: &Recorder, wall: SystemTime) -> Store {
         let history = HistoryFile::start(recorder.clone(), folder.file(HISTORY));
         let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
-        store.put("run.json", note(run, &store.conditions, &Diagnostics::default(), Times::new(0.0, wall), false));
+        store.put("run.json", run_json(run, &store.conditions, &Diagnostics::default(), Times::new(0.0, wall), false));
         store.folder.point_latest();
         // Ignore these errors, because the file is written again at the end of the run.
         store.unwritten.clear();
@@ -235,7 +245,7 @@ impl Store {
     /// Writes the rest of the history and the final `run.json`.
     pub(super) fn end(&mut self, run: &Run, diagnostics: &Diagnostics, times: Times) {
         let kept = self.history.take().map_or(Ok(()), HistoryFile::finish);
-        self.put("run.json", note(run, &self.conditions, diagnostics, times, kept.is_ok()));
+        self.put("run.json", run_json(run, &self.conditions, diagnostics, times, kept.is_ok()));
         self.unwritten.extend(kept.err().map(|error| format!("{error:#}")));
     }
 
@@ -264,12 +274,14 @@ impl Store {
             Criteria { workload, nemesis, nodes, conditions: &self.conditions, zero_ms: unix_ms(times.wall) };
         let verdict = criteria.judge(recording, &mut diagnostics).with_diagnostics(diagnostics);
         verdict.ensure_conclusive()?;
+
         let info = info(run, &self.folder, ops.last().map_or(0.0, |op| op.time as f64 / 1e9));
         let report = text(&info, &verdict, ops);
         let logs: Vec<NodeLog> = (0..run.spec.nodes).map(|node| self.log(node_name(node), times.wall)).collect();
         self.put("report.txt", Ok(report.clone()));
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
         self.put("report.html", Ok(html(&info, &verdict, ops, &logs)));
+
         let Conditions { events, coverage, .. } = self.conditions.clone();
         let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict, ops) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
@@ -343,7 +355,8 @@ mod tests {
         let conditions = Conditions { checkers, ..Conditions::default() };
         let harness = vec!["the machine ran out of resources: disk".into()];
         let diagnostics = Diagnostics { harness, ..Diagnostics::default() };
-        let current = note(&run(root.path()), &conditions, &diagnostics, Times::new(1.0, UNIX_EPOCH), true).unwrap();
+        let current =
+            run_json(&run(root.path()), &conditions, &diagnostics, Times::new(1.0, UNIX_EPOCH), true).unwrap();
         let earlier = current.replace(r#""out_of_resources": false,"#, "");
 
         for (text, expected) in [(current, (None, false)), (earlier, (Some(Invariant::S2), true))] {

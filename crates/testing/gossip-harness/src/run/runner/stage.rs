@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use gossip_check::judge::{Checker, Diagnostics, Validity};
+use gossip_client::Client;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::programs::Programs;
-use super::{CLOSERS, Run, Shared, add_node_failures, at_rest, digest, evidence, finish};
+use super::{FINISHERS, Run, Shared, add_node_failures, at_rest, digest, evidence, finish};
 use crate::cluster::{Cluster, Node, NodeEnded, NotServing};
 use crate::faults::schedule::{Action, Schedule};
 use crate::load::contract::{self, Contract};
@@ -19,7 +20,7 @@ use crate::load::rate_limiter::RateLimiter;
 use crate::load::scan::{self, Scanning};
 use crate::load::side_load::flood::Flood;
 use crate::load::side_load::{self, SideLoad, restore};
-use crate::load::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
+use crate::load::workload::{Caller, Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
 use crate::record::coverage::Coverage;
 use crate::record::events::{Event, Events};
 use crate::record::finding::Finding;
@@ -38,8 +39,8 @@ const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time limit for all gossip views to converge after the last change.
 const GOSSIP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The clients that outlive the load: the closers, and a few of the harness's own.
-const IDLE_CLIENTS: usize = CLOSERS + 8;
+/// The clients that outlive the load: those that finish the shards, and a few of the harness's own.
+const IDLE_CLIENTS: usize = FINISHERS + 8;
 
 /// A run in progress.
 pub(super) struct Stage<'a> {
@@ -57,10 +58,39 @@ pub(super) struct Stage<'a> {
     pub(super) checkers: Vec<Checker>,
     /// The folder of the results.
     folder: PathBuf,
+    /// Becomes true when the user interrupts the run.
+    stop: watch::Receiver<bool>,
+    progress: &'a Progress,
+}
+
+/// Everything that sends requests during the faults.
+struct Loads {
+    workload: Workload,
+    side_load: SideLoad,
+    contract: Contract,
+    flood: Option<Flood>,
+    programs: Option<Programs>,
+    /// The schedule's times count from here.
+    begun: Instant,
+}
+
+/// The outcome of healing the faults.
+struct Recovery {
+    /// Why the nodes cannot be required to serve.
+    remaining_fault: Option<String>,
+    /// How long each later phase waits for the nodes.
+    timeout: Duration,
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(run: &'a Run, cluster: Cluster, recorder: Recorder, folder: &Path) -> Self {
+    pub(super) fn new(
+        run: &'a Run,
+        cluster: Cluster,
+        recorder: Recorder,
+        folder: &Path,
+        stop: watch::Receiver<bool>,
+        progress: &'a Progress,
+    ) -> Self {
         let diagnostics = Diagnostics::default();
         Stage {
             run,
@@ -74,15 +104,47 @@ impl<'a> Stage<'a> {
             executed: run.schedule.clone(),
             events: Events::default(),
             folder: folder.to_owned(),
+            stop,
+            progress,
         }
     }
 
     /// Runs all phases. Returns the duration of the load in seconds.
-    pub(super) async fn play(&mut self, mut stop: watch::Receiver<bool>, progress: &Progress) -> Result<f64> {
-        let spec = &self.run.spec;
-        let place = |node: &Node| NodeAddress { name: node.name.clone(), address: node.address.to_string() };
-        let nodes: Vec<NodeAddress> = self.cluster.nodes.iter().map(place).collect();
-        let shared = Shared {
+    pub(super) async fn play(&mut self) -> Result<f64> {
+        let shared = self.shared_state()?;
+        let mut finishers = self.run.finishers(&shared)?;
+        register_shards(&mut finishers[0], &shared).await?;
+        let mut loads = self.start_loads(&shared).await?;
+
+        let mut nemesis = self.nemesis(&shared);
+        let seconds = self.inject_faults(&mut nemesis, loads.begun).await;
+
+        // The load continues, so that clients observe the recovery.
+        let Recovery { remaining_fault, timeout } = self.heal_faults(&mut nemesis, &mut loads).await;
+        self.wait_for_evidence(timeout).await;
+        nemesis.healed(remaining_fault.as_deref());
+
+        let mut watcher = self.stop_workload(&shared, &mut loads, timeout).await;
+        self.finish_and_read_shards(&shared, &mut finishers, timeout).await;
+        self.finish_processes(&mut loads).await;
+
+        let serves = !self.has_failed() && remaining_fault.is_none();
+        self.finish_side_loads(loads, finishers[0].client(), serves).await;
+        if serves {
+            self.check_idle_cluster(watcher.as_mut()).await;
+        }
+
+        // Done last, because gossip views differ while any writes are in progress.
+        if let Some(watcher) = watcher {
+            self.read_final_views(watcher, timeout.min(GOSSIP_TIMEOUT)).await;
+        }
+        Ok(seconds)
+    }
+
+    fn shared_state(&self) -> Result<Shared> {
+        let address = |node: &Node| NodeAddress { name: node.name.clone(), address: node.address.to_string() };
+        let nodes: Vec<NodeAddress> = self.cluster.nodes.iter().map(address).collect();
+        Ok(Shared {
             recorder: self.recorder.clone(),
             shared_client: self.run.shared_client(&nodes, self.cluster.tls.clone())?,
             nodes,
@@ -90,18 +152,17 @@ impl<'a> Stage<'a> {
             gate: PauseBarrier::default(),
             duplicates: Duplicates::default(),
             rotation: Rotation::new(&self.run.mix),
-            over: watch::channel(false).0,
-        };
-        let mut closers = self.run.closers(&shared)?;
-        register(&mut closers[0], &shared.rotation)
-            .await
-            .map_err(anyhow::Error::msg)
-            .context("registering the shards")?;
+            load_ended: watch::channel(false).0,
+        })
+    }
 
+    async fn start_loads(&self, shared: &Shared) -> Result<Loads> {
+        let spec = &self.run.spec;
         let limit = Duration::from_secs(spec.time_limit);
-        let flood = self.flood(&shared, limit).await?;
-        let scanning = self.scanning(&shared)?;
-        let mut load = Load::start(self.run, &shared, scanning)?;
+        let flood = self.flood(shared, limit).await?;
+        let scanning = self.scanning(shared)?;
+        let workload = Workload::start(self.run, shared, scanning)?;
+
         let side_load = SideLoad::start(&side_load::Context {
             client: shared.shared_client.clone(),
             nodes: shared.nodes.clone(),
@@ -113,115 +174,166 @@ impl<'a> Stage<'a> {
             link_rate: self.run.schedule.narrowest_links(),
             forwards: self.run.schedule.arms_points(),
             certs: self.cluster.certs_folder(),
-            over: shared.over.subscribe(),
+            load_ended: shared.load_ended.subscribe(),
         });
         let contract = Contract::start(contract::Settings {
             nodes: shared.nodes.clone(),
             certs: self.cluster.certs_folder(),
             seed: spec.seed,
             coverage: self.coverage.clone(),
-            over: shared.over.subscribe(),
+            over: shared.load_ended.subscribe(),
         })?;
+
         let begun = Instant::now();
-        let mut programs =
+        let programs =
             Programs::start(spec, &self.cluster, &self.recorder, &self.events, &self.folder, LIVENESS).await?;
+        Ok(Loads { workload, side_load, contract, flood, programs, begun })
+    }
+
+    fn nemesis(&self, shared: &Shared) -> Nemesis {
         let mut nemesis =
             Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
-        if spec.planner.tests_limits() {
+        if self.run.spec.planner.tests_limits() {
             nemesis.enable_transfers(self.coverage.clone());
         }
+        nemesis
+    }
+
+    /// Executes the schedule, until the time limit or an interruption. Returns the seconds since `begun`.
+    async fn inject_faults(&mut self, nemesis: &mut Nemesis, begun: Instant) -> f64 {
+        let spec = &self.run.spec;
+        let limit = Duration::from_secs(spec.time_limit);
         let faults = async {
             nemesis.run(&mut self.cluster, begun, begun + limit + spec.max_extension()).await;
             tokio::time::sleep_until(begun + limit).await;
         };
         tokio::select! {
             () = faults => {}
-            _ = stop.wait_for(|stop| *stop) => progress.print("stopping early; the history so far will be checked"),
-            () = progress.follow(begun, limit, || self.recorder.counts()) => {}
+            _ = self.stop.wait_for(|stop| *stop) => {
+                self.progress.print("stopping early; the history so far will be checked");
+            }
+            () = self.progress.follow(begun, limit, || self.recorder.counts()) => {}
         }
+
         self.diagnostics.system.extend_from_slice(nemesis.violations());
         self.steps = Some(nemesis.steps());
         self.executed = nemesis.executed().clone();
-        let seconds = begun.elapsed().as_secs_f64();
-        progress.print(&format!("healing the faults; every node must serve again within {} s", LIVENESS.as_secs()));
-        if let Some(programs) = &mut programs {
+        begun.elapsed().as_secs_f64()
+    }
+
+    /// Ends all faults, and waits until every node serves.
+    async fn heal_faults(&mut self, nemesis: &mut Nemesis, loads: &mut Loads) -> Recovery {
+        self.progress
+            .print(&format!("healing the faults; every node must serve again within {} s", LIVENESS.as_secs()));
+        if let Some(programs) = &mut loads.programs {
             programs.end_partitions().await;
         }
-        // The load continues, so that clients observe the recovery.
-        let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
+        let mut remaining_fault = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
+
         // If every node has died, none will respond.
-        let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
+        let are_gone = !(0..self.run.spec.nodes).any(|node| self.cluster.is_running(node));
         let mut timeout = if are_gone { Duration::ZERO } else { LIVENESS };
-        if let Some(why) = &unended {
+        if let Some(why) = &remaining_fault {
             self.diagnostics.harness.push(format!("failed to heal the faults: {why}"));
         } else if let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await {
             let problem = format!("after healing the faults: {error:#}");
-            progress.print(&problem);
+            self.progress.print(&problem);
             if error.is::<NodeEnded>() {
                 // The run has failed, and the node will not return.
                 timeout = timeout.min(AFTER_A_CRASH);
             }
             self.missed_deadlines.push((self.recorder.now(), problem));
             // Liveness is not required if the machine has run out of resources.
-            unended = self.cluster.lack();
+            remaining_fault = self.cluster.resource_shortage();
         }
+        Recovery { remaining_fault, timeout }
+    }
+
+    /// Waits until the history has the events that a pass requires.
+    async fn wait_for_evidence(&mut self, timeout: Duration) {
         // `--faults` may have left fewer nemeses than were named.
-        let wanted = of_load(spec.workload, self.run.schedule.nemesis());
+        let wanted = of_load(self.run.spec.workload, self.run.schedule.nemesis());
         tokio::select! {
             () = evidence::wait_for(&self.recorder, &wanted, timeout.min(EVIDENCE_TIMEOUT)) => {}
-            _ = stop.wait_for(|stop| *stop) => {}
+            _ = self.stop.wait_for(|stop| *stop) => {}
         }
-        nemesis.healed(unended.as_deref());
-        shared.over.send_replace(true);
-        let mut watcher = load.end(&mut self.diagnostics).await;
+    }
+
+    /// Waits for the last calls of the workers. Returns the gossip watcher, which is still needed.
+    async fn stop_workload(&mut self, shared: &Shared, loads: &mut Loads, timeout: Duration) -> Option<Watcher> {
+        shared.load_ended.send_replace(true);
+        let watcher = loads.workload.end(&mut self.diagnostics).await;
         // A duplicate may be delayed by 1.5 lease durations, and is then retried.
         self.diagnostics.harness.extend(shared.duplicates.end(timeout).await);
-        progress.print("finishing all shards and reading from every node");
-        let closing = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
-        closing.drive(&mut closers).await;
-        closing.final_reads(&mut closers[0]).await;
-        if let Some(programs) = programs {
-            progress.print("letting the gossipctl processes finish, and reading their outcomes");
+        watcher
+    }
+
+    async fn finish_and_read_shards(&self, shared: &Shared, finishers: &mut [Caller], timeout: Duration) {
+        self.progress.print("finishing all shards and reading from every node");
+        let final_phase = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
+        final_phase.drive(finishers).await;
+        final_phase.final_reads(&mut finishers[0]).await;
+    }
+
+    /// Lets the real `gossipctl` and scanner processes finish their work.
+    async fn finish_processes(&mut self, loads: &mut Loads) {
+        if let Some(programs) = loads.programs.take() {
+            self.progress.print("letting the gossipctl processes finish, and reading their outcomes");
             match programs.finish().await {
                 Ok(findings) => self.report(findings),
                 Err(error) => self.diagnostics.harness.push(format!("the gossipctl processes: {error:#}")),
             }
         }
-        if let Some(scanning) = load.scanning(&mut self.diagnostics).await {
-            progress.print("finishing the last scan and reading all reports");
+
+        if let Some(scanning) = loads.workload.scanning(&mut self.diagnostics).await {
+            self.progress.print("finishing the last scan and reading all reports");
             let (panics, problem) = scanning.settle(LIVENESS).await;
             self.diagnostics.system.extend(panics);
             self.diagnostics.harness.extend(problem);
         }
-        let serves = !self.has_failed() && unended.is_none();
-        let (violations, errors) = side_load.finish(Some(closers[0].client()).filter(|_| serves)).await;
+    }
+
+    /// Collects their findings. Their final checks run only if the cluster `serves`.
+    async fn finish_side_loads(&mut self, loads: Loads, client: &Client, serves: bool) {
+        let (violations, errors) = loads.side_load.finish(serves.then_some(client)).await;
         self.report(violations);
         self.diagnostics.harness.extend(errors);
-        if let Some(flood) = flood {
+
+        if let Some(flood) = loads.flood {
             flood.finish(serves, &mut self.diagnostics).await;
         }
-        self.checkers.extend(contract.finish().await);
-        if serves {
-            self.checkers.extend(self.cluster.repeat_changes().await);
-            self.checkers.extend(digest::compare(&self.cluster).await);
-        }
-        if serves && spec.time_limit >= quiet::MIN_TIME_LIMIT_S && !*stop.borrow() {
-            progress.print("waiting until the nodes are at rest");
-            if let Some(watcher) = &mut watcher {
+        self.checkers.extend(loads.contract.finish().await);
+    }
+
+    /// Checks the membership, the replicas' states, the nodes' activity without load, and a restore.
+    async fn check_idle_cluster(&mut self, watcher: Option<&mut Watcher>) {
+        let spec = &self.run.spec;
+        self.checkers.extend(self.cluster.repeat_changes().await);
+        self.checkers.extend(digest::compare(&self.cluster).await);
+
+        if spec.time_limit >= quiet::MIN_TIME_LIMIT_S && !*self.stop.borrow() {
+            self.progress.print("waiting until the nodes are at rest");
+            if let Some(watcher) = watcher {
                 // Invariant A5 compares these terms with the final ones.
                 watcher.publications().await;
             }
             self.checkers.push(at_rest::check(&self.cluster, IDLE_CLIENTS).await);
         }
-        if serves && spec.workload.restores() && !*stop.borrow() {
-            progress.print("restoring a second cluster from a backup");
+
+        if spec.workload.restores() && !*self.stop.borrow() {
+            self.progress.print("restoring a second cluster from a backup");
             self.restore().await;
         }
-        // Done last, because gossip views differ while any writes are in progress.
-        if let Some(watcher) = watcher {
-            self.settle(watcher, timeout.min(GOSSIP_TIMEOUT)).await;
+    }
+
+    /// Stops the nodes, also if a phase has failed.
+    pub(super) async fn stop_cluster(&mut self) {
+        if *self.stop.borrow() {
+            // An incomplete run must not be reported as valid.
+            let gap = format!("interrupted before the time limit of {} s", self.run.spec.time_limit);
+            self.diagnostics.missing_evidence.push(gap);
         }
-        Ok(seconds)
+        self.cluster.stop().await;
     }
 
     fn report(&mut self, findings: Vec<Finding>) {
@@ -245,9 +357,15 @@ impl<'a> Stage<'a> {
             Err(error) => {
                 let problem = format!("restoring a backup: {error:#}");
                 match error.downcast_ref::<NodeEnded>() {
-                    Some(ended) => add_node_failures(&mut self.diagnostics, vec![problem], ended.lack.clone()),
+                    Some(ended) => {
+                        add_node_failures(&mut self.diagnostics, vec![problem], ended.resource_shortage.clone())
+                    }
                     None if error.is::<NotServing>() => self.missed_deadlines.push((self.recorder.now(), problem)),
-                    None => add_node_failures(&mut self.diagnostics, vec![problem], self.cluster.machine.lack(false)),
+                    None => add_node_failures(
+                        &mut self.diagnostics,
+                        vec![problem],
+                        self.cluster.machine.resource_shortage(false),
+                    ),
                 }
             }
         }
@@ -257,7 +375,7 @@ impl<'a> Stage<'a> {
     async fn flood(&self, shared: &Shared, limit: Duration) -> Result<Option<Flood>> {
         let Some(callers) = self.run.spec.flood else { return Ok(None) };
         let endpoints: Vec<String> = shared.nodes.iter().map(|node| node.address.clone()).collect();
-        let flood = Flood::start(&endpoints, shared.tls.as_ref(), callers, limit, &shared.over.subscribe()).await;
+        let flood = Flood::start(&endpoints, shared.tls.as_ref(), callers, limit, &shared.load_ended.subscribe()).await;
         flood.map(Some).context("filling the flooding tenant's quota")
     }
 
@@ -269,16 +387,16 @@ impl<'a> Stage<'a> {
         }
         // Scanner faults may use the client links only if the schedule has no client faults, which need sole control of
         // them.
-        let are_free = !self.run.schedule.has(|action| matches!(action, Action::StartClientFault(..)));
+        let are_links_free = !self.run.schedule.has(|action| matches!(action, Action::StartClientFault(..)));
         let setting = scan::ScanSettings {
             binary: scan::binary(&spec.binary().map_err(anyhow::Error::msg)?),
             mutant: spec.mutant.clone().filter(|mutant| scan::is_of_scanner(mutant)),
             endpoints: shared.nodes.iter().map(|node| node.address.clone()).collect(),
             tls: self.cluster.tls.clone(),
             environment: self.cluster.environment(),
-            links: if are_free { self.cluster.wiring.client_links() } else { Vec::new() },
+            links: if are_links_free { self.cluster.wiring.client_links() } else { Vec::new() },
             recorder: self.recorder.clone(),
-            process: i64::try_from(spec.concurrency + CLOSERS)?,
+            process: i64::try_from(spec.concurrency + FINISHERS)?,
             seed: spec.seed,
             loses_power: self.run.schedule.loses_power(),
             folder: self.folder.clone(),
@@ -286,10 +404,9 @@ impl<'a> Stage<'a> {
         Scanning::new(setting).map(Some)
     }
 
-    /// Reads the final gossip views.
-    async fn settle(&mut self, mut watcher: Watcher, timeout: Duration) {
-        let (took, doubles) = watcher.settle(timeout).await;
-        self.diagnostics.system.extend(doubles);
+    async fn read_final_views(&mut self, mut watcher: Watcher, timeout: Duration) {
+        let (took, duplicate_members) = watcher.settle(timeout).await;
+        self.diagnostics.system.extend(duplicate_members);
         self.diagnostics.notes.push(match took {
             Some(took) => {
                 let seconds = took.as_secs_f64();
@@ -301,15 +418,19 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// The tasks that generate the load.
-struct Load {
+async fn register_shards(caller: &mut Caller, shared: &Shared) -> Result<()> {
+    register(caller, &shared.rotation).await.map_err(anyhow::Error::msg).context("registering the shards")
+}
+
+/// The tasks of the selected workload.
+struct Workload {
     workers: JoinSet<()>,
     watcher: Option<JoinHandle<Watcher>>,
     scanning: Option<JoinHandle<Scanning>>,
 }
 
-impl Load {
-    fn start(run: &Run, shared: &Shared, scanning: Option<Scanning>) -> Result<Load> {
+impl Workload {
+    fn start(run: &Run, shared: &Shared, scanning: Option<Scanning>) -> Result<Workload> {
         let mut workers = JoinSet::new();
         // Leaves CPU time for scanners and gossipctl.
         let has_processes = scanning.is_some() || run.spec.workload.uses_gossipctl();
@@ -320,9 +441,9 @@ impl Load {
             workers.spawn(async move { worker.run(&pace).await });
         }
         workers.spawn(run.lifecycle(shared)?.run());
-        let watcher = run.watcher(shared)?.map(|watcher| tokio::spawn(watcher.run(shared.over.subscribe())));
-        let scanning = scanning.map(|scanning| tokio::spawn(scanning.run(shared.over.subscribe())));
-        Ok(Load { workers, watcher, scanning })
+        let watcher = run.watcher(shared)?.map(|watcher| tokio::spawn(watcher.run(shared.load_ended.subscribe())));
+        let scanning = scanning.map(|scanning| tokio::spawn(scanning.run(shared.load_ended.subscribe())));
+        Ok(Workload { workers, watcher, scanning })
     }
 
     /// Returns the scans, once fault injection into the scanners has stopped.
@@ -357,7 +478,7 @@ mod tests {
         workers.spawn(async { panic!("planted") });
         let watcher: JoinHandle<Watcher> = tokio::spawn(async { panic!("planted") });
         let (mut load, mut diagnostics) =
-            (Load { workers, watcher: Some(watcher), scanning: None }, Diagnostics::default());
+            (Workload { workers, watcher: Some(watcher), scanning: None }, Diagnostics::default());
         assert!(load.end(&mut diagnostics).await.is_none());
         assert_eq!(diagnostics.harness.len(), 2, "{diagnostics:?}");
         assert!(diagnostics.harness[0].contains("a worker") && diagnostics.harness[1].contains("the watcher"));

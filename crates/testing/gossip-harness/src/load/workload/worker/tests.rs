@@ -8,7 +8,7 @@ use super::*;
 use crate::load::workload::{Duplicates, Kind, Start};
 use crate::record::recorder::{FirstProcess, Recorder};
 
-fn worker(address: &str, recorder: &Recorder, gate: &PauseBarrier, over: &watch::Sender<bool>) -> Worker {
+fn worker(address: &str, recorder: &Recorder, gate: &PauseBarrier, load_ended: &watch::Sender<bool>) -> Worker {
     let lease = Duration::from_millis(40);
     let options = Options { deadline: lease, attempt: lease / 2, retries: 0, ..Options::default() };
     let caller = Caller::new(Start {
@@ -32,7 +32,7 @@ fn worker(address: &str, recorder: &Recorder, gate: &PauseBarrier, over: &watch:
         seed: 77,
         rotation: Rotation::new(&mix),
         gate: gate.clone(),
-        over: over.subscribe(),
+        load_ended: load_ended.subscribe(),
         lease,
     }
 }
@@ -49,14 +49,14 @@ fn asked(history: &[Op]) -> Vec<Option<u64>> {
 
 async fn sessions_at(address: &str, wanted: usize) -> (Vec<Option<u64>>, Vec<Op>) {
     let recorder = Recorder::start();
-    let over = watch::channel(false).0;
-    let worker = worker(address, &recorder, &PauseBarrier::default(), &over);
+    let load_ended = watch::channel(false).0;
+    let worker = worker(address, &recorder, &PauseBarrier::default(), &load_ended);
     let pace = Arc::new(RateLimiter::new(10_000.0));
     let working = tokio::spawn(async move { worker.run(&pace).await });
     while asked(&recorder.history()).len() < wanted {
         sleep(Duration::from_millis(5)).await;
     }
-    over.send_replace(true);
+    load_ended.send_replace(true);
     working.await.unwrap();
     let mut found = asked(&recorder.history());
     found.truncate(wanted);
@@ -89,15 +89,16 @@ async fn sessions_follow_the_plan_whatever_their_results() {
 #[tokio::test]
 async fn the_end_of_the_load_does_not_wait_for_the_rate_limiter() {
     let recorder = Recorder::start();
-    let over = watch::channel(false).0;
+    let load_ended = watch::channel(false).0;
     let pace = Arc::new(RateLimiter::new(0.01));
-    let working = (0..3).map(|_| worker("127.0.0.1:1", &recorder, &PauseBarrier::default(), &over)).map(|worker| {
-        let pace = Arc::clone(&pace);
-        tokio::spawn(async move { worker.run(&pace).await })
-    });
+    let working =
+        (0..3).map(|_| worker("127.0.0.1:1", &recorder, &PauseBarrier::default(), &load_ended)).map(|worker| {
+            let pace = Arc::clone(&pace);
+            tokio::spawn(async move { worker.run(&pace).await })
+        });
     let working: Vec<_> = working.collect();
     sleep(Duration::from_millis(100)).await;
-    over.send_replace(true);
+    load_ended.send_replace(true);
     let ended = tokio::time::timeout(Duration::from_secs(30), futures::future::join_all(working)).await;
     assert!(ended.is_ok(), "workers must not wait 100 s for the rate limiter");
 }
@@ -112,8 +113,8 @@ fn holding(believed: Duration) -> HeldLease {
 async fn a_section_records_true_times_and_fails_if_it_outlasts_the_lease() {
     let recorder = Recorder::start();
     let gate = PauseBarrier::default();
-    let over = watch::channel(false).0;
-    let mut worker = worker("127.0.0.1:1", &recorder, &gate, &over);
+    let load_ended = watch::channel(false).0;
+    let mut worker = worker("127.0.0.1:1", &recorder, &gate, &load_ended);
     worker.section(&holding(Duration::from_secs(5))).await;
     let last = || recorder.history().pop().unwrap();
     assert_eq!(last().typ, OpType::Ok);
