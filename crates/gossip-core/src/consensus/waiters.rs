@@ -150,10 +150,18 @@ impl<M: StateMachine> Waiters<M> {
 
     /// Removes the waiters with this op id whose command has taken effect through another attempt.
     pub(super) fn take_decided(&mut self, op_id: OpId, machine: &M) -> Vec<Waiter<M>> {
-        let attempts = self.op_ids.range((op_id, Token(0))..=(op_id, Token(u64::MAX)));
         let is_decided = |token: &Token| self.command(*token).is_some_and(|command| machine.has_taken_effect(command));
-        let tokens: Vec<Token> = attempts.map(|(_, token)| *token).filter(is_decided).collect();
+        let tokens: Vec<Token> = self.attempts(op_id).filter(is_decided).collect();
         tokens.into_iter().filter_map(|token| self.cancel(token)).collect()
+    }
+
+    /// The waiters of one queue that have this op id. Other tenants may use the same id.
+    pub(super) fn attempts_in(&self, key: &M::WaitKey, op_id: OpId) -> Vec<Token> {
+        self.attempts(op_id).filter(|token| self.places[token].0 == *key).collect()
+    }
+
+    fn attempts(&self, op_id: OpId) -> impl Iterator<Item = Token> {
+        self.op_ids.range((op_id, Token(0))..=(op_id, Token(u64::MAX))).map(|(_, token)| *token)
     }
 
     fn command(&self, token: Token) -> Option<&M::Command> {

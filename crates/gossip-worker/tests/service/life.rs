@@ -171,6 +171,32 @@ async fn a_queued_retry_gets_the_grant_of_its_first_attempt_although_others_wait
     assert_eq!(other.await.unwrap().lease.fence, granted.fence + 1);
 }
 
+#[tokio::test]
+async fn a_repeat_without_a_wait_removes_only_its_own_request_from_the_queue() {
+    let cluster = Cluster::start(1, &[]).await;
+    cluster.settled().await;
+    cluster.prepare(1).await;
+    let client = cluster.client_with_long_attempts();
+    let long = 4 * TEST_TIMEOUT;
+    let held = client.claim(OpId::random(), RUN, "holder", long, NOW).await.unwrap();
+
+    let repeated = OpId::random();
+    let mut calls = Vec::new();
+    for (op, worker) in [(repeated, "leaving"), (OpId::random(), "staying")] {
+        let caller = client.pinned(&client.endpoints()[0]);
+        calls.push(tokio::spawn(async move { caller.claim(op, RUN, worker, long, long).await }));
+        let is_queued = async || client.status().await.unwrap().waiters == calls.len() as u64;
+        crate::kit::until("a queued request", is_queued).await;
+    }
+    let [leaving, staying] = <[_; 2]>::try_from(calls).unwrap();
+
+    client.claim(repeated, RUN, "leaving", long, NOW).await.unwrap_err();
+    client.release(OpId::random(), RUN, &held.lease).await.unwrap();
+    let error = leaving.await.unwrap().unwrap_err();
+    assert!(error.definite && error.is_passing(), "{error}");
+    assert_eq!(staying.await.unwrap().unwrap().lease.fence, held.lease.fence + 1);
+}
+
 /// The leader queues the claim, so waiting adds no log entries.
 #[tokio::test]
 async fn a_claim_waits_until_a_shard_is_released() {
