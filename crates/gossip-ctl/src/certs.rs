@@ -22,6 +22,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::time::ASN1Time;
 
 use super::args::{CertsCommand, Global, IssueArgs};
+use super::invoked::GOSSIPCTL;
 use super::show::{self, Report};
 use super::{Failure, print};
 
@@ -175,7 +176,7 @@ fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let key_file = dir.join("ca.key");
     let cert_file = dir.join("ca.crt");
     let key = fs::read(&key_file)
-        .map_err(|e| file_error(&key_file, format!("{e}: create it with `gossipctl certs init`")))?;
+        .map_err(|e| file_error(&key_file, format!("{e}: create it with `{GOSSIPCTL} certs init`")))?;
     let key = pem::private_key(&key).map_err(|e| file_error(&key_file, e))?;
     let key = KeyPair::try_from(&key)
         .map_err(|e| file_error(&key_file, format!("{e}; `openssl pkey` converts a key to PKCS #8")))?;

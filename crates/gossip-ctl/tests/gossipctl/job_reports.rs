@@ -200,4 +200,10 @@ fn a_hint_names_the_program_as_it_was_invoked_and_can_be_pasted() {
 
     let (out, _) = expect_exit(0, fixture.shell(hint).output());
     assert!(out.contains("try `gossipctl run list`"), "the user's text is unchanged: {out}");
+
+    for flag in ["--tenant default", "--tenant=default"] {
+        let (_, err) = expect_exit(5, fixture.shell(&format!("gossipctl wait r {flag}")).output());
+        let hint = err.split('`').nth(1).unwrap();
+        expect_exit(0, fixture.shell(&format!("export GOSSIP_TENANT=other; {hint}")).output());
+    }
 }

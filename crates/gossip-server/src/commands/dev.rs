@@ -66,14 +66,21 @@ fn welcome(serving: SocketAddr, status_page: SocketAddr, data: &str) -> String {
         endpoint if endpoint == DEFAULT_ENDPOINT => String::new(),
         endpoint => format!("  export GOSSIP_ENDPOINTS={endpoint}\n"),
     };
+
+    // gossipctl is installed beside this program, which may not be on `PATH`.
+    let gossipctl = match gossip_flags::invocation("gossip-worker").rsplit_once("/gossip-worker") {
+        Some((folder, closing_quote @ ("" | "'" | "\""))) => format!("{folder}/gossipctl{closing_quote}"),
+        _ => "gossipctl".into(),
+    };
+
     format!(
         "A node serves at {serving}; its data is in {data}.
 The status page is at http://{status_page}/
 
 In another terminal, run a command for each item of a job:
-{export}  gossipctl run create demo --ids 1..21
-  gossipctl work demo -j 4 -- echo item {{}}
-  gossipctl run progress demo
+{export}  {gossipctl} run create demo --ids 1..21
+  {gossipctl} work demo -j 4 -- echo item {{}}
+  {gossipctl} run progress demo
 "
     )
 }

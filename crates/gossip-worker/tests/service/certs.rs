@@ -111,7 +111,7 @@ fn certificates_are_made_and_explained() {
         (&["certs", "client", "worker", "--dir", &dir], "ROLE: \"worker\" must be", 254),
         (&["certs", "client", "node/n1", "--dir", &dir], "ROLE: \"node/n1\" must be", 254),
         (&["certs", "node", "n/1", "--dir", &dir], "NAME: \"n/1\" must be", 254),
-        (&["certs", "node", "n1", "--dir", "/nowhere"], "create it with `gossipctl certs init`", 255),
+        (&["certs", "node", "n1", "--dir", "/nowhere"], "gossipctl certs init`", 255),
         (&["certs", "show", &format!("{dir}/ca.key")], "the file contains no certificate", 255),
     ] {
         let (text, exit) = said(args);
