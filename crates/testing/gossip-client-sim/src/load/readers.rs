@@ -37,7 +37,12 @@ async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Channel) -> Option<
         let endpoint = Endpoint::from_shared(format!("http://{}", nodes::address(node))).expect("a valid address");
         let channel = Dialer::default().connect_lazy(&endpoint.initial_stream_window_size(WINDOW));
 
-        if let Some(Some(Err(finding))) = shared.until_over(read(shared, channel)).await {
+        let process = || nodes::with(node, |node| node.steady_process());
+        let first_process = process();
+        let Some(Some(Err(finding))) = shared.until_over(read(shared, channel)).await else { continue };
+
+        // The contract lets a node end its streams when it stops.
+        if first_process.is_some() && process() == first_process {
             finding.on_node(node).report();
         }
     }

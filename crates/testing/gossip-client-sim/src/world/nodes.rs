@@ -105,6 +105,12 @@ impl Node {
         self.process.as_mut().filter(|_| !self.has_changed)
     }
 
+    /// The id of the running process, unless it has a reason to stop.
+    pub(crate) fn steady_process(&self) -> Option<u64> {
+        let process = self.process.as_ref()?;
+        (self.is_member() && !process.is_terminated && !process.may_fail).then_some(process.id)
+    }
+
     pub(crate) fn expect_failure(&mut self) {
         if let Some(process) = &mut self.process {
             process.may_fail = true;
