@@ -1,8 +1,8 @@
 (ns gossip-rs.nemesis
   "Composes the families of faults under `gossip-rs.nemesis.*`.
 
-  Each is a package with the :fs of its steps, a function that can :invoke them as
-  (fn [test op] completion), and a :perf style. It may also have:
+  Each is a package with a :perf style and its :steps, as {f (fn [test op])}. These
+  functions run in `step/attempt`. A package may also have:
 
     :setup-node, :teardown-node  see `gossip-rs.db`
     :before-step                 (fn [test op]) may delay any step
@@ -102,9 +102,7 @@
   "All families in one package. Its :hooks are for the DB."
   [opts]
   (let [packages (mapv #(% opts) families)
-        handlers (into {} (for [package (conj packages (heal/package packages))
-                                f       (:fs package)]
-                            [f (:invoke package)]))]
+        handlers (into {} (map :steps) (conj packages (heal/package packages)))]
     {:nemesis     (->ScheduleNemesis handlers (keep :before-step packages))
      :perf        (into #{} (mapcat :perf) packages)
      :hooks       (map #(select-keys % [:setup-node :teardown-node]) packages)

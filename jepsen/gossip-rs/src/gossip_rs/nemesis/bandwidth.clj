@@ -48,25 +48,19 @@
              (str/join (map-indexed (partial link-script rate) peers)))))
 
 (defn- narrow!
-  [test rate]
-  (step/on-nodes! test (:nodes test) (partial narrow-node! rate)))
+  [{:keys [nodes], :as test} op]
+  (let [rate (:bytes-per-second (:value op))]
+    (step/attempt (assoc-in op [:value :nodes] nodes)
+                  #(step/on-nodes! test nodes (partial narrow-node! rate)))))
 
 (defn- widen!
-  [test]
+  [test _]
   (when (zero? (reduce + (vals (c/on-nodes test widen-node!))))
     (step/no-effect! "no packet was delayed")))
 
-(defn- invoke!
-  [test op]
-  (case (:f op)
-    :narrow-links (step/attempt (assoc-in op [:value :nodes] (:nodes test))
-                                #(narrow! test (:bytes-per-second (:value op))))
-    :widen-links  (step/attempt op #(widen! test))))
-
 (defn package
   [_]
-  {:fs            #{:narrow-links :widen-links}
-   :invoke        invoke!
+  {:steps         {:narrow-links narrow!, :widen-links widen!}
    :heal-node     widen-node!
    :teardown-node widen-node!
    :perf          #{(faults/plot-style :narrow-links "#E8C5D5")}})

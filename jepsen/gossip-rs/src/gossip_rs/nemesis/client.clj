@@ -84,7 +84,7 @@
     (swap! state update :paused into (zipmap workers (repeat until)))))
 
 (defn- invoke!
-  [state test {:keys [f value], :as op}]
+  [state test {:keys [f value]}]
   (case f
     :pause-workers      (pause! state test (:workers value))
     :resume-workers     (swap! state assoc :paused {})
@@ -92,14 +92,14 @@
                                           (assoc-in [:faults (:node value)]
                                                     (:how value))))
     :stop-client-fault  (swap! state assoc :faults {}))
-  (step/attempt op #(when (and (= :stop-client-fault f) (zero? (:affected @state)))
-                      (step/no-effect! "no client met the fault"))))
+  (when (and (= :stop-client-fault f) (zero? (:affected @state)))
+    (step/no-effect! "no client met the fault")))
 
 (defn package
   [_]
   (let [state (atom no-faults)]
-    {:fs          #{:pause-workers :resume-workers :start-client-fault :stop-client-fault}
-     :invoke      (partial invoke! state)
+    {:steps       (zipmap [:pause-workers :resume-workers :start-client-fault :stop-client-fault]
+                          (repeat (partial invoke! state)))
      :wrap-client #(->FaultyClient state % nil)
      :heal-node   (fn [_ _] (reset! state no-faults))
      :perf        #{(faults/plot-style :start-client-fault "#E9E1A0")}}))

@@ -157,11 +157,10 @@
                         vals
                         (reduce +)))
         before   (readings)]
-    (step/on-nodes! test nodes
-                    (fn [_ node]
-                      (set-clocks! (method node) (skews node))
-                      (when (= :faketime (method node))
-                        (require-faketime! node))))
+    (c/with-nodes test nodes
+      (set-clocks! (method c/*host*) (skews c/*host*))
+      (when (= :faketime (method c/*host*))
+        (require-faketime! c/*host*)))
     (when (some #(not= 1000000 (:rate-ppm %)) (vals skews))
       (cluster/retry 2 #(when (= before (readings))
                           (step/no-effect! "no node logged a new clock rate"))))
@@ -175,22 +174,21 @@
          (into {} (for [node (:nodes test)]
                     [node (/ (get-in skews [node :wall-ms] 0) 1000.0)]))))
 
-;; `clocks` is an atom of {node {:method :boot-id}}.
-(defn- invoke!
-  [clocks test {:keys [f value], :as op}]
-  (case f
-    :skew        (step/attempt (with-offsets op test value)
-                               #(skew! clocks test value))
-    :reset-clock (step/attempt (with-offsets op test {})
-                               #(step/on-nodes! test
-                                                (:nodes test)
-                                                (partial reset-node! clocks)))))
+(defn- start-skew!
+  [clocks test {:keys [value], :as op}]
+  (step/attempt (with-offsets op test value) #(skew! clocks test value)))
 
+(defn- stop-skew!
+  [clocks test op]
+  (step/attempt (with-offsets op test {})
+                #(step/on-nodes! test (:nodes test) (partial reset-node! clocks))))
+
+;; `clocks` is an atom of {node {:method :boot-id}}.
 (defn package
   [_]
   (let [clocks (atom {})]
-    {:fs            #{:skew :reset-clock}
-     :invoke        (partial invoke! clocks)
+    {:steps         {:skew        (partial start-skew! clocks)
+                     :reset-clock (partial stop-skew! clocks)}
      :setup-node    (partial setup-node! clocks)
      :heal-node     (partial reset-node! clocks)
      :teardown-node teardown-node!

@@ -56,6 +56,5 @@
 
 (defn package
   [opts]
-  {:fs      #{:custom}
-   :invoke  (partial invoke! (memoize (partial custom/package opts)))
-   :perf    #{{:name "custom", :fs #{:custom}, :color "#A0E9D8"}}})
+  {:steps {:custom (partial invoke! (memoize (partial custom/package opts)))}
+   :perf  #{{:name "custom", :fs #{:custom}, :color "#A0E9D8"}}})

@@ -20,11 +20,13 @@
   "Kills a node, damages its disk, and starts it. If live data was damaged, the
   node must refuse to serve. The first damage always hits live data, or some
   seeds would never get a verdict."
-  [test {:keys [node how]} first?]
+  [damage-count test {{:keys [node how]} :value, :as op}]
+  (membership/require-all-members! test op)
   (c/with-node test node
     (db/kill! (:db test) test node)
     (gdb/set-state! test node :damaged? true, :out? true)
-    (let [{:keys [what live?]} (disk/damage! how first?)
+    (let [first?               (= 1 (swap! damage-count inc))
+          {:keys [what live?]} (disk/damage! how first?)
           outcome              (gdb/start-once! test node)]
       (cond
         (and live? (= :serves outcome))
@@ -53,26 +55,17 @@
                   #(delay-syncs! test nodes ms))))
 
 (defn- reset-disks!
-  [test]
+  [test _]
   (when (zero? (delay-syncs! test (:nodes test) 0))
     (step/no-effect! "no sync was delayed")))
 
-(defn- invoke!
-  [damage-count test op]
-  (case (:f op)
-    :slow-sync   (slow-down! test op)
-    :reset-sync  (step/attempt op #(delay-syncs! test (:nodes test) 0))
-    :slow-disk   (slow-down! test op)
-    :reset-disk  (step/attempt op #(reset-disks! test))
-    :damage-disk (step/attempt op (fn []
-                                    (membership/require-all-members! test op)
-                                    (damage! test (:value op)
-                                             (= 1 (swap! damage-count inc)))))))
-
 (defn package
   [{:keys [records-syncs?]}]
-  {:fs        #{:slow-sync :reset-sync :slow-disk :reset-disk :damage-disk}
-   :invoke    (partial invoke! (atom 0))
+  {:steps     {:slow-sync   slow-down!
+               :reset-sync  (fn [test _] (delay-syncs! test (:nodes test) 0))
+               :slow-disk   slow-down!
+               :reset-disk  reset-disks!
+               :damage-disk (partial damage! (atom 0))}
    :heal-node (when records-syncs?
                 (fn [_ _] (disk/delay-syncs! 0)))
    :perf      #{(faults/plot-style :slow-sync "#C9C9C9")

@@ -20,10 +20,9 @@
 (defn- heal-nodes!
   "Returns {node error} for the nodes on which a command failed."
   [packages test]
-  (->> (c/on-nodes test
-                   (fn [test node]
-                     (remote/error-of "healing" (fn []
-                                                  (run! #(% test node) (keep :heal-node packages))))))
+  (->> (c/with-all-nodes test
+         (remote/error-of "healing" #(doseq [heal-node! (keep :heal-node packages)]
+                                       (heal-node! test c/*host*))))
        (filter val)
        (into (sorted-map))))
 
@@ -61,5 +60,4 @@
 (defn package
   "Heals the faults of these packages."
   [packages]
-  {:fs      #{:heal}
-   :invoke  (partial heal! packages)})
+  {:steps {:heal (partial heal! packages)}})

@@ -52,23 +52,19 @@
                 (fn []
                   (run! #(change! test % (step/timeout-s op)) nodes))))
 
-(defn- invoke!
-  [test {:keys [f value], :as op}]
-  (cond
-    (= :grow f)
-    (change-each test op (gdb/nodes-where test :out?) add!)
+(defn- grow!
+  [test op]
+  (change-each test op (gdb/nodes-where test :out?) add!))
 
-    (= :damaged value)
+(defn- shrink!
+  [test {:keys [value], :as op}]
+  (if (= :damaged value)
     (change-each test op (gdb/nodes-where test :damaged?) remove!)
-
-    :else
-    (step/attempt op (fn []
-                       (require-all-members! test op)
-                       (change-each test op value remove!)))))
+    (do (require-all-members! test op)
+        (change-each test op value remove!))))
 
 (defn package
   [_]
-  {:fs           #{:shrink :grow}
-   :invoke       invoke!
+  {:steps        {:shrink shrink!, :grow grow!}
    :heal-cluster restore-members!
    :perf         #{(faults/plot-style :shrink "#A0E9DB")}})

@@ -145,7 +145,7 @@
              " | grep -oP 'prio " qdisc " dev \\K\\S+'); do "
              "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
 
-(defn- start!
+(defn- cut-links!
   [test cut how]
   (let [kind (if (vector? how) (first how) how)]
     (if (#{:drop :tear} kind)
@@ -154,24 +154,20 @@
         (add-filters! test unshaped :loss)
         {:note "slow links were replaced by 20 % packet loss, for lack of netem"}))))
 
+(defn- start!
+  [test {{shape :cut, how :how} :value, :as op}]
+  (let [cut (links shape (:nodes test))]
+    (step/attempt (assoc op :value {:shape shape, :how how, :cut cut})
+                  #(cut-links! test cut how))))
+
 (defn- stop!
-  [test]
+  [test _]
   (when (zero? (reduce + (vals (c/on-nodes test clear-node!))))
     (step/no-effect! "no rule matched a packet")))
 
-(defn- invoke!
-  [test {{shape :cut, how :how} :value, :as op}]
-  (case (:f op)
-    :start-partition (let [cut   (links shape (:nodes test))
-                           value {:shape shape, :how how, :cut cut}]
-                       (step/attempt (assoc op :value value)
-                                     #(start! test cut how)))
-    :stop-partition  (step/attempt op #(stop! test))))
-
 (defn package
   [_]
-  {:fs            #{:start-partition :stop-partition}
-   :invoke        invoke!
+  {:steps         {:start-partition start!, :stop-partition stop!}
    :heal-node     clear-node!
    :teardown-node clear-node!
    :perf          #{(faults/plot-style :start-partition "#E9A0A0")}})

@@ -18,7 +18,7 @@
 ;; `state` is an atom with the :armed point, and then with the one that a fault :hit.
 
 (defn- arm!
-  [state test point]
+  [state test {{:keys [point]} :value}]
   (reset! state {:armed point})
   (step/on-nodes! test (:nodes test)
                   (fn [_ _]
@@ -46,25 +46,19 @@
   (node/sh "rm -rf " folder))
 
 (defn- release!
-  [state test]
+  [state test _]
   (let [[{:keys [hit]}] (reset-vals! state {})]
     (step/on-nodes! test (:nodes test) release-node!)
     (if hit
       {:value {:point hit}}
       (step/no-effect! "no exchange reached the point before a fault"))))
 
-(defn- invoke!
-  [state test op]
-  (case (:f op)
-    :arm-point     (step/attempt op #(arm! state test (:point (:value op))))
-    :release-point (step/attempt op #(release! state test))))
-
 (defn package
   [{:keys [fault-points?]}]
   (let [state (atom {})]
-    (cond-> {:fs      #{:arm-point :release-point}
-             :invoke  (partial invoke! state)
-             :perf    #{(faults/plot-style :arm-point "#C0C0C0")}}
+    (cond-> {:steps {:arm-point     (partial arm! state)
+                     :release-point (partial release! state)}
+             :perf  #{(faults/plot-style :arm-point "#C0C0C0")}}
       fault-points? (assoc :setup-node (constantly {:test-flags ["--fault-points" folder]})
                            :before-step (partial await-exchange! state)
                            :heal-node release-node!))))

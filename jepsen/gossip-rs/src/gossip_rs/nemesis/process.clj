@@ -14,9 +14,10 @@
   (step/on-nodes! test nodes (partial db/kill! (:db test))))
 
 (defn- start!
-  "Starts the members that are down, other than `except`."
-  [test except]
-  (let [members (remove #{except} (gdb/nodes-where test (complement :out?)))
+  "Starts the members that are down. :followers omits the leader of the last power loss."
+  [last-leader test op]
+  (let [except  (when (= :followers (:value op)) @last-leader)
+        members (remove #{except} (gdb/nodes-where test (complement :out?)))
         started (when (seq members)
                   (c/on-nodes test members (partial db/start! (:db test))))]
     {:value (filterv #(get started %) members)}))
@@ -32,32 +33,18 @@
   (step/on-nodes! test nodes pause-node!))
 
 (defn- resume!
-  [test]
+  [test _]
   (step/on-nodes! test (:nodes test) (partial db/resume! (:db test))))
 
 (defn- lose-power!
   "Pausing takes a single command, so the nodes stop at nearly the same moment."
-  [test nodes]
+  [last-leader test nodes]
+  (reset! last-leader (cluster/leader test))
   (step/on-nodes! test nodes (partial db/pause! (:db test)))
   (step/on-nodes! test nodes
                   (fn [test node]
                     (db/kill! (:db test) test node)
                     (disk/lose-power!))))
-
-;; `last-leader` is an atom with the leader at the last power loss. The step
-;; `:start :followers` leaves it down.
-(defn- invoke!
-  [last-leader test op]
-  (case (:f op)
-    :kill       (step/on-running-nodes test op (partial kill! test))
-    :power-loss (step/on-running-nodes test op
-                                       (fn [nodes]
-                                         (reset! last-leader (cluster/leader test))
-                                         (lose-power! test nodes)))
-    :start      (step/attempt op #(start! test (when (= :followers (:value op))
-                                                 @last-leader)))
-    :pause      (step/on-running-nodes test op (partial pause! test))
-    :resume     (step/attempt op #(resume! test))))
 
 (defn- heal-node!
   [test node]
@@ -67,8 +54,12 @@
 
 (defn package
   [_]
-  {:fs        #{:kill :power-loss :start :pause :resume}
-   :invoke    (partial invoke! (atom nil))
-   :heal-node heal-node!
-   :perf      #{(faults/plot-style :kill "#E9C3A0")
-                (faults/plot-style :pause "#A0C8E9")}})
+  (let [last-leader (atom nil)]
+    {:steps     {:kill       (partial step/on-running-nodes kill!)
+                 :power-loss (partial step/on-running-nodes (partial lose-power! last-leader))
+                 :start      (partial start! last-leader)
+                 :pause      (partial step/on-running-nodes pause!)
+                 :resume     resume!}
+     :heal-node heal-node!
+     :perf      #{(faults/plot-style :kill "#E9C3A0")
+                  (faults/plot-style :pause "#A0C8E9")}}))

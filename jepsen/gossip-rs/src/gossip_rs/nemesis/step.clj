@@ -39,12 +39,12 @@
 
 (defn on-running-nodes
   "Performs a step on those of its nodes that are up. An overlapping fault may
-  have stopped the others. `f` gets the nodes."
-  [test op f]
+  have stopped the others. `f` gets the test and the nodes."
+  [f test op]
   (let [nodes (filterv #(:up? (db/state test %)) (distinct (:value op)))]
     (if (empty? nodes)
-      (attempt op #(no-effect! "its targets were down"))
-      (attempt (assoc op :value nodes) #(f nodes)))))
+      (no-effect! "its targets were down")
+      (attempt (assoc op :value nodes) #(f test nodes)))))
 
 (defn timeout-s
   "How long a step may wait for the cluster. During another fault, waiting would

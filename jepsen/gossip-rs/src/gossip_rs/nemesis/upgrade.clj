@@ -11,7 +11,7 @@
 
 (defn- change-build!
   "A node that is down gets the build at its next start."
-  [test {:keys [value degraded?]} old?]
+  [old? test {:keys [value degraded?]}]
   (doseq [node value]
     (gdb/set-state! test node :old? old?)
     (when (:up? (gdb/state test node))
@@ -21,20 +21,16 @@
       (when-not degraded?
         (cluster/await-serving! test [node] 30)))))
 
-(defn- invoke!
+(defn- upgrade!
+  "While the last old node is out, the cluster could raise its level, which would
+  prevent the rollback."
   [test op]
-  (step/attempt op
-                (fn []
-                  ;; While the last old node is out, the cluster could raise its
-                  ;; level, which would prevent the rollback.
-                  (when (= :upgrade (:f op))
-                    (membership/require-all-members! test op))
-                  (change-build! test op (= :downgrade (:f op))))))
+  (membership/require-all-members! test op)
+  (change-build! false test op))
 
 (defn package
   [_]
-  {:fs           #{:upgrade :downgrade}
-   :invoke       invoke!
+  {:steps        {:upgrade upgrade!, :downgrade (partial change-build! true)}
    :heal-cluster (fn [test _]
-                   (change-build! test {:value (gdb/nodes-where test :old?)} false))
+                   (change-build! false test {:value (gdb/nodes-where test :old?)}))
    :perf         #{(faults/plot-style :upgrade "#B8E9A0")}})
