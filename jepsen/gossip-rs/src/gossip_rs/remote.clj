@@ -7,11 +7,12 @@
    [clojure.tools.logging :refer [warn]]
    [gossip-rs.error :as error]
    [gossip-rs.programs :as programs]
+   [gossip-rs.reproduction :refer [shell-quote]]
    [jepsen.control.core :as core]
    [jepsen.util :as util])
   (:import
    (java.io File StringWriter)
-   (java.nio.file Files)
+   (java.nio.file Files LinkOption)
    (java.nio.file.attribute FileAttribute)
    (java.util.concurrent Semaphore TimeUnit)))
 
@@ -82,7 +83,8 @@
               (run! #(io/copy % in) (remove nil? inputs))))
     (try
       (when-not (.waitFor process timeout-ms TimeUnit/MILLISECONDS)
-        (throw (error/brief (str node " did not respond within " timeout-ms " ms: " (abbreviate cmd))
+        (throw (error/brief (str node " did not respond within " timeout-ms " ms: "
+                                 (abbreviate cmd))
                             {:type ::timeout})))
       @copied
       {:host node, :cmd cmd, :exit (.exitValue process), :out (str out), :err @err}
@@ -127,7 +129,37 @@
 
 (defn- transfer!
   [session context action]
-  (core/throw-on-nonzero-exit (call! session :transfer (core/wrap-sudo context action))))
+  (:out (core/throw-on-nonzero-exit (call! session :transfer (core/wrap-sudo context action)))))
+
+(defn- upload-path!
+  "Copies a file or a folder to the shell word `target`, or into it if that is a folder.
+  The size shows whether the whole file was read."
+  [session context target ^File file]
+  (when-not (.canRead file)
+    (throw (error/brief (str "cannot read " file) {})))
+  (let [mode   (Files/getAttribute (.toPath file) "unix:mode" (make-array LinkOption 0))
+        locate (str "to=" target "; [ ! -d \"$to\" ] || to=$to/" (shell-quote (.getName file)))
+        write  (if (.isDirectory file)
+                 "mkdir -p \"$to\""
+                 (str "cat >\"$to\" && test $(wc -c <\"$to\") = " (.length file)))
+        chmod  (format "chmod %o \"$to\"" (bit-and mode 8r777))
+        script (str/join " && " ["umask 077" locate write chmod "printf %s \"$to\""])
+        copy   (transfer! session context {:cmd script, :in (when (.isFile file) file)})]
+    (run! (partial upload-path! session context (shell-quote copy)) (.listFiles file))))
+
+(defn- download-path!
+  "The same in the other direction. `pattern` may contain wildcards."
+  [session ^File target pattern]
+  (let [as-root! (partial transfer! session {:sudo "root"})
+        folder?  (.isDirectory target)
+        listing  (as-root! {:cmd (str "IFS= pattern=" (core/escape pattern) "; "
+                                      "find -L $pattern -printf '%H\\0%P\\0%y\\0'")})]
+    (doseq [[source path kind] (partition 3 (str/split listing #"\x00"))
+            :let [file (io/file target (if folder? (.getName (io/file source)) "") path)]]
+      (case kind
+        "d" (.mkdir file)
+        "f" (as-root! {:cmd (str "cat " (shell-quote (io/file source path))), :file file})
+        (warn "not downloaded, because it is no regular file:" source path)))))
 
 ;; `hosts` maps each node to its `gossip-rs.hosts/login`. `password` is a function,
 ;; because Jepsen stores and prints the passwords that it knows.
@@ -135,8 +167,9 @@
   core/Remote
   (connect [this {:keys [host]}]
     (let [session (merge this (hosts host) {:node host, :permits (Semaphore. max-calls true)})
-          session (assoc session :connection (atom (open session 1)))]
-      (assoc session :sudo-asks? (not= 0 (:exit (call! session :command {:cmd "sudo -k -n true"}))))))
+          session (assoc session :connection (atom (open session 1)))
+          probe   (call! session :command {:cmd "sudo -k -n true"})]
+      (assoc session :sudo-asks? (not= 0 (:exit probe)))))
 
   (disconnect! [this]
     (Process/.destroy (:process @(:connection this))))
@@ -144,19 +177,11 @@
   (execute! [this _ action]
     (merge action (call! this :command action)))
 
-  ;; The size shows whether the whole file was read.
   (upload! [this context local-paths remote-path _]
-    (doseq [^File file (map io/file local-paths)
-            :let       [path (core/escape remote-path)]]
-      (transfer! this context
-                 {:cmd (str "umask 077 && cat >" path
-                            " && test $(wc -c <" path ") = " (Files/size (.toPath file))
-                            (when (.canExecute file) (str " && chmod 755 " path)))
-                  :in  file})))
+    (run! (partial upload-path! this context (core/escape remote-path)) (map io/file local-paths)))
 
-  (download! [this _ remote-path local-path _]
-    (transfer! this {:sudo "root"}
-               {:cmd (core/escape [:cat remote-path]), :file (io/file local-path)})))
+  (download! [this _ remote-paths local-path _]
+    (run! (partial download-path! this (io/file local-path)) (util/coll remote-paths))))
 
 (defn error-message
   "An exception's message in one line. Jepsen's own contain the whole command."

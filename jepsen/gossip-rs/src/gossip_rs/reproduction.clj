@@ -4,7 +4,7 @@
    [clojure.string :as str]
    [gossip-rs.programs :as programs]))
 
-(defn- shell-quote
+(defn shell-quote
   [value]
   (let [text (str value)]
     (if (re-find #"^$|[^\w./,-]" text)

@@ -28,7 +28,8 @@
                       "Host alias" "HostName 127.0.0.9" "User admin"
                       "Host silent" "ProxyCommand sh -c 'echo >>DIR/logins; cat >/dev/null; :'"
                       "Host *"
-                      "ProxyCommand sh -c 'echo >>DIR/logins; exec /usr/sbin/sshd -i -f DIR/server'"])))
+                      (str "ProxyCommand sh -c 'echo >>DIR/logins; "
+                           "exec /usr/sbin/sshd -i -f DIR/server'")])))
 
 (defn- with-server
   "Calls `f` with a folder. `options` are those of the command line, and the kind of :sudo."
@@ -75,6 +76,30 @@
                   (is (= "data" (:out result)))
                   (is (not (str/includes? (pr-str result c/*session*) "swordfish")))))
           (is (= 1 (logins folder))))))))
+
+(deftest folders-are-copied-to-a-new-path-or-into-an-existing-folder
+  (with-server {:sudo :asks}
+    (fn [folder]
+      (let [path #(str folder "/" %)]
+        (.mkdirs (io/file (path "tree/a $b/empty")))
+        (spit (path "tree/a $b/it's [1]") "nested")
+        (spit (path "tree/o'clock|x") "quoted")
+        (spit (path "tree/program") "")
+        (.setExecutable (io/file (path "tree/program")) true)
+
+        (c/on "n1"
+              (doseq [[copy! target] {c/upload                          (path "up")
+                                      #(c/sudo :admin (c/upload %1 %2)) (path "sudo-up")
+                                      c/download                        (path "down")}
+                      expected       [target (str target "/tree")]]
+                (copy! (path "tree") target)
+                (is (zero? (:exit (shell/sh "diff" "-r" (path "tree") expected))) expected)
+                (is (thrown? Exception (copy! (path "missing") target))))
+              (c/download [(path "*.pub") (path "server")] (path "down")))
+
+        (is (.canExecute (io/file (path "up/program"))))
+        (doseq [name ["key.pub" "server"]]
+          (is (= (slurp (path name)) (slurp (io/file (path "down") name)))))))))
 
 (deftest a-connection-ends-with-its-input-and-is-then-replaced
   (with-server {}
