@@ -130,17 +130,17 @@
 (def ^:private local-flags
   "Accepted so that a line of the local tier runs here too."
   [[nil "--flood CALLERS" "Ignored: only gossip-verify has a flooding tenant"]
-   [nil "--hold-level LEVEL" "Ignored: only gossip-verify holds the level"]
+   [nil "--hold-level LEVEL" "Ignored: use --node-flags '--hold-level LEVEL'"]
    [nil "--store FOLDER" "Ignored: the results are in store"
     :id :local-store]])
 
 (defn- warn-of-local-flags
   [options]
-  (doseq [[id flag] {:flood       "--flood"
-                     :hold-level  "--hold-level"
-                     :local-store "--store"}
-          :when     (id options)]
-    (println (str "Ignoring " flag ", which applies only to gossip-verify"))))
+  (doseq [[id notice] {:flood       "--flood, which applies only to gossip-verify"
+                       :hold-level  "--hold-level; pass it in --node-flags instead"
+                       :local-store "--store, which applies only to gossip-verify"}
+          :when       (id options)]
+    (println "Ignoring" notice)))
 
 (defn- command-flags
   [command]
