@@ -73,9 +73,9 @@
     (let [late (if (:degraded? test) not-responding not-serving)]
       (retry seconds
              #(when-let [missing (seq (late conn nodes))]
-                (throw (ex-info (str (str/join ", " (or (seq (not-responding conn missing)) missing))
-                                     " did not serve within " seconds " s")
-                                {})))))))
+                (let [named (or (seq (not-responding conn missing)) missing)]
+                  (throw (ex-info (str (str/join ", " named) " did not serve within " seconds " s")
+                                  {}))))))))
 
 (defn- find-leader
   [conn]

@@ -293,11 +293,10 @@
   "Replaces the cluster with a new one that starts from a backup file."
   [test file]
   (let [data (node/path "restored")]
-    (c/on-nodes test
-                (fn [test node]
-                  (db/kill! (:db test) test node)
-                  (c/su (c/upload (str file) (node/path "backup"))
-                        (c/exec (binary test node) :restore (node/path "backup")
-                                :--data data :--id node :--peers (founders test)))
-                  (set-state! test node :data data, :disk-env {}, :joined? false)))
+    (c/with-all-nodes test
+      (db/kill! (:db test) test c/*host*)
+      (c/su (c/upload (str file) (node/path "backup"))
+            (c/exec (binary test c/*host*) :restore (node/path "backup")
+                    :--data data :--id c/*host* :--peers (founders test)))
+      (set-state! test c/*host* :data data, :disk-env {}, :joined? false))
     (start-cluster! test)))

@@ -46,5 +46,6 @@
   (try
     (remote/take-over! #(save! (dissoc test :result-file)))
     (finally
-      (run! java.lang.ProcessHandle/.destroy (.toList (.children (java.lang.ProcessHandle/current))))
+      (run! java.lang.ProcessHandle/.destroy
+            (.toList (.children (java.lang.ProcessHandle/current))))
       (.halt (Runtime/getRuntime) 130))))

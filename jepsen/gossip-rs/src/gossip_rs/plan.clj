@@ -79,7 +79,7 @@
     (usage-error! "--bin " bin ": is not an executable file. Run `make build`"))
   (println "Testing" bin)
   (when (str/includes? bin "/target/debug/")
-    (println "This build is not optimized. Before a heavier run than the default, run `make build`."))
+    (println "This build is not optimized. For heavier runs than the default, use `make build`."))
   (doseq [[user name] (cond-> (select-keys workload-programs workloads)
                         tls (assoc "--tls" "gossipctl"))
           :when       (not (programs/executable? (programs/beside bin name)))]

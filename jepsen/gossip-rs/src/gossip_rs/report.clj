@@ -26,18 +26,15 @@
    :retryable?    (or (:retryable? test) (:interrupted? test))
    :zero-ms       (:zero-ms test)
    :folder        (str (store/path test))
-   :result-file   (some-> (:result-file test) io/file .getAbsolutePath)})
-
-(defn- node-settings
-  [{{:keys [election-timeout-ms notes]} :node-settings}]
-  {:election-timeout-ms election-timeout-ms
-   :settings-notes      notes})
+   :result-file   (some-> (:result-file test) io/file .getAbsolutePath)
+   :election-timeout-ms (:election-timeout-ms (:node-settings test))
+   :settings-notes      (:notes (:node-settings test))})
 
 (defn describe!
   "Writes run.edn, which `gossip-verify` needs in addition to the history."
   [test findings]
   (spit (store/path! test "run.edn")
-        (prn-str (cond-> (merge (settings test) (node-settings test) findings)
+        (prn-str (cond-> (merge (settings test) findings)
                    (:interrupted? test)
                    (update :missing-evidence conj "the run was interrupted")))))
 
