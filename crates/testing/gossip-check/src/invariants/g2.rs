@@ -92,8 +92,9 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
                 reach.take(op, op.time);
             }
             // Only the second record names the leader, which is hit at some time between the two.
+            // A restarted node may be down until the second.
             if let Some(completion) = completion {
-                reach.take(completion, op.time);
+                reach.take(completion, if restarts(op) { completion.time } else { op.time });
             }
         }
 
@@ -206,7 +207,7 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op, Op
                 let completion = if is_custom(op) {
                     next.filter(|next| is_custom(next) && next.ext.get("step") == op.ext.get("step"))
                 } else {
-                    next.filter(|next| starts(&op.f, &Effect::DISCONNECTING) && completes(op, next))
+                    next.filter(|next| (starts(&op.f, &Effect::DISCONNECTING) || restarts(op)) && completes(op, next))
                 };
                 return Some((at, op, completion));
             }
@@ -216,10 +217,11 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op, Op
 
 /// A failed fault may have been applied in part. A failed heal op lists the nodes that it did not repair.
 fn may_have_taken_effect(op: &Op) -> bool {
-    !op.has_failed()
-        || op.f == HEAL
-        || starts(&op.f, &Effect::DISCONNECTING)
-        || starts_or_stops(op, Effect::RestartsNode)
+    !op.has_failed() || op.f == HEAL || starts(&op.f, &Effect::DISCONNECTING) || restarts(op)
+}
+
+fn restarts(op: &Op) -> bool {
+    starts_or_stops(op, Effect::RestartsNode)
 }
 
 /// Whether the op should have ended a fault, but did not. A heal op that only reports `not-serving` did end the fault.

@@ -162,6 +162,19 @@ fn only_facts_of_the_running_process_must_arrive() {
 }
 
 #[test]
+fn a_node_may_be_down_until_its_restart_has_completed() {
+    for f in ["upgrade", "downgrade"] {
+        let history = |node: &str| {
+            let record = |at_s| step(f, &format!("[\"{node}\"] :step 0"), at_s);
+            record(1.0) + &publish(7, 3.0) + &view("n2", 3, 15.0) + &record(16.0)
+        };
+        assert_eq!(violations(&history("n1")), Vec::<String>::new());
+        assert_eq!(violations(&(history("n1") + &publish(5, 17.0) + &view("n2", 3, 40.0))).len(), 1);
+        assert_eq!(violations_within(Bounds { degraded: Some(BOUND.healthy), ..BOUND }, &history("n3")).len(), 1);
+    }
+}
+
+#[test]
 fn a_replaced_node_is_not_checked_until_the_other_faults_have_ended() {
     let replaced = step("shrink", "[\"n1\"]", 0.1) + &step("pause", "[\"n3\"]", 0.2) + &step("grow", "[\"n1\"]", 0.5);
     let history = replaced + &publish(7, 1.0) + &view("n2", 3, 20.0);
