@@ -61,7 +61,7 @@
       (select-keys (edn/read-string (slurp file)) [:crash :interrupted? :retryable? :zero-ms])
 
       (not (.isFile (store/path test "history.edn")))
-      {:crash "it did not finish"})))
+      {:crash "it did not finish", :retryable? true})))
 
 (defn check!
   "Runs the checkers, and stores and returns their results. A run that ended early

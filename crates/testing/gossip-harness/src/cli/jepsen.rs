@@ -248,10 +248,11 @@ impl RunMetadata {
     /// The findings from outside the history.
     fn diagnostics(&self) -> Result<Diagnostics> {
         let mut diagnostics = Diagnostics { system: self.texts("violations"), ..Diagnostics::default() };
-        // The flag says that the crash was a failed SSH connection.
+        // The flag says that the crash was a failed SSH connection or a signal.
         let of_crash =
             if self.flag("retryable?") { &mut diagnostics.missing_evidence } else { &mut diagnostics.harness };
-        of_crash.extend(self.optional_text("crash")?.map(|crash| format!("the run crashed: {crash}")));
+        let crash = self.optional_text("crash")?.filter(|_| !self.flag("interrupted?"));
+        of_crash.extend(crash.map(|crash| format!("the run crashed: {crash}")));
         diagnostics.harness.extend(self.texts("doubts"));
         diagnostics.missing_evidence.extend(self.texts("missing-evidence"));
         diagnostics.notes = [self.texts("settings-notes"), self.texts("notes")].concat();
@@ -287,7 +288,7 @@ fn read_history(metadata: &RunMetadata, folder: &Folder) -> Result<Recording> {
     let history = folder.file("history.edn");
     let mut recording = if has_crashed && !history.exists() { Recording::default() } else { history::load(&history)? };
     if has_crashed && !recording.ops.is_empty() {
-        recording.truncated.get_or_insert_with(|| "the run crashed".into());
+        recording.truncated.get_or_insert_with(|| "the run ended early".into());
     }
     Ok(recording)
 }

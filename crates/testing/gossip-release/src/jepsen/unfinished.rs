@@ -15,8 +15,6 @@ use crate::{process, rows};
 const FOLDER_PREFIX: &str = "Results are in ";
 /// The files that can hold a run's history.
 const HISTORY_FILES: [&str; 2] = ["test.jepsen", "history.edn"];
-/// The end of the doubt that every run has whose JVM was killed.
-const KILLED: &str = "the run crashed: it did not finish";
 
 impl Outcome {
     /// The run fails if [`Runner::analyze`] found a violation, and is otherwise unknown.
@@ -56,7 +54,7 @@ impl Runner {
         };
 
         // For example, a checker that crashed may have missed a violation.
-        if let Some(doubt) = result.unexplained.iter().find(|doubt| !doubt.ends_with(KILLED)) {
+        if let Some(doubt) = result.unexplained.first() {
             bail!("{doubt}");
         }
         Ok(None)

@@ -136,7 +136,7 @@ fn a_resumed_sign_off_repeats_an_interrupted_run_only_if_it_shows_no_violation()
     for (analysis, verdict, attempts, suffix) in [
         (violation(&["S2"]), "INVALID", 1, ""),
         (unknown("interrupted", 2), "valid", 2, ".interrupted"),
-        (unexplained("harness: the run crashed: it did not finish", 255), "valid", 2, ".interrupted"),
+        (unknown("it did not finish", 255), "valid", 2, ".interrupted"),
         (unexplained("Knossos unknown: it crashed", 2), "unknown", 1, ""),
         ("exit 254".into(), "unknown", 1, ""),
         ("kill -KILL $$".into(), "unknown", 1, ""),
