@@ -22,10 +22,10 @@ pack_deb() {
     rm "$doc/LICENSE" "$doc/THIRD-PARTY-LICENSES"
     mv "$doc/CHANGELOG.md" "$doc/changelog"
     gzip -9 --no-name "$doc/changelog" "$root"/usr/share/man/man1/*
-    install -D --mode=644 packaging/deb/gossip-worker.service "$root/lib/systemd/system/gossip-worker.service"
-    install -D --mode=644 packaging/deb/node.env "$root/etc/gossip/node.env"
+    install -D --mode=644 --target-directory="$root/lib/systemd/system" packaging/deb/*.{service,timer}
+    install -D --mode=644 --target-directory="$root/usr/share/gossip-rs" packaging/deb/node.env deploy/prometheus/alerts.yml
+    install -d "$root/etc/gossip"
     install packaging/deb/{postinst,prerm,postrm} "$root/DEBIAN/"
-    echo /etc/gossip/node.env >"$root/DEBIAN/conffiles"
     (cd "$root" && find lib usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
     cat >"$root/DEBIAN/control" <<CONTROL
 Package: gossip-rs

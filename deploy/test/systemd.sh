@@ -1,30 +1,18 @@
 # shellcheck shell=bash
-# Tests the restart settings of the unit against the exit codes of the program. systemd itself does not run.
+# Tests the restart settings of the unit against the exit codes of the program. packaging/test runs it under systemd.
 
 readonly unit=packaging/deb/gossip-worker.service
 
 setting() { sed -n "s/^$1=//p" "$unit"; }
 
-# restart_delay EXIT_STATUS: prints the seconds until systemd starts the node again, or "never".
-restart_delay() {
-    local pause
-    if [[ " $(setting RestartPreventExitStatus) " == *" $1 "* ]]; then echo never && return; fi
-    pause=$(EXIT_STATUS=$1 PATH=$scratch/systemd:$PATH sh -c "$(setting ExecStopPost | sed 's/\$\$/$/g')")
-    echo $((${pause:-0} + $(setting RestartSec)))
-}
-
 check_systemd() {
     local folder=$scratch/systemd node
     use_programs
     mkdir "$folder"
-    printf '#!/bin/sh\necho "$1"\n' >"$folder/sleep"
-    chmod +x "$folder/sleep"
     sed "s|/usr/bin/gossip-worker|$(command -v gossip-worker)|" "$unit" >"$folder/gossip-worker.service"
     systemd-analyze verify --man=no "$folder/gossip-worker.service"
     test "$(setting Restart) $(setting StartLimitIntervalSec)" = 'on-failure 0'
-    test "$(restart_delay 2)" = 16
-    test "$(restart_delay 3)" = never
-    test "$(restart_delay KILL)" = 1
+    test "$(setting RestartPreventExitStatus)" = '0 3'
 
     cd "$folder" || return
     node=(gossip-worker --id n1 --peers n1=127.0.79.1:7001 --data data --tls-ca ca.crt --tls-cert n1.crt --tls-key n1.key)
