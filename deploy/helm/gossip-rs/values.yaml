@@ -40,6 +40,7 @@ maintenance: false
 
 tls:
   # A Secret with ca.crt, tls.crt and tls.key, for the role node/*. Without it, every caller has full access.
+  # Never give it to an ingress or proxy: anonymous callers could then act as operators.
   secretName: ""
   # Without tokens, the chart's jobs need a Secret with the same keys, for the role operator. Needs secretName.
   clientSecretName: ""
