@@ -85,6 +85,16 @@ check_backup_reader() {
     kubectl delete pod gossip-backup-reader
 }
 
+check_maintenance_of_one_node() {
+    change --set maintenance=true
+    kubectl delete pod gossip-2
+    eventually has_ready_nodes 3
+    expect 0 sleep kubectl get pod gossip-2 --output 'jsonpath={..args}'
+    ctl run create during-maintenance
+    change --set maintenance=false
+    deleted 2 2
+}
+
 check_maintenance() {
     change --set maintenance=true
     deleted
@@ -109,6 +119,7 @@ check_rollout() {
     check_bad_images
     check_node_down
     check_backup_reader
+    check_maintenance_of_one_node
     check_maintenance
 
     change --set backup.enabled=false
