@@ -270,13 +270,15 @@ impl RunMetadata {
 pub(super) fn judge(path: &Path) -> Result<u8> {
     let metadata = RunMetadata::read(path)?;
     let folder = Folder::open(path)?;
+    let workload = metadata.text("workload")?;
+    let nemesis = metadata.text("nemesis")?;
     let recording = read_history(&metadata, &folder)?;
     let ops = &recording.ops;
 
-    let (verdict, failed_checkers) = decide(&metadata, &folder, &recording)?;
+    let (verdict, failed_checkers) = decide(&metadata, &folder, &workload, &nemesis, &recording)?;
     verdict.ensure_conclusive()?;
 
-    let info = run_info(&metadata, &folder, ops)?;
+    let info = run_info(&metadata, &folder, workload, nemesis, ops)?;
     let violated_by_checker = metadata.violated_by_checker();
     let result = RunResult { violated_by_checker, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
     write_reports(&metadata, &folder, &info, &verdict, ops, result)?;
@@ -294,16 +296,20 @@ fn read_history(metadata: &RunMetadata, folder: &Folder) -> Result<Recording> {
 }
 
 /// Returns the verdict of all checkers together, and the names of those that failed.
-fn decide(metadata: &RunMetadata, folder: &Folder, recording: &Recording) -> Result<(Verdict, Vec<String>)> {
-    let workload = metadata.text("workload")?;
-    let nemesis = metadata.text("nemesis")?;
+fn decide(
+    metadata: &RunMetadata,
+    folder: &Folder,
+    workload: &str,
+    nemesis: &str,
+    recording: &Recording,
+) -> Result<(Verdict, Vec<String>)> {
     let nodes = metadata.texts("nodes");
     // A workload or nemesis that exists only in Clojure names another one whose pass criteria apply.
     let criteria_of = metadata.optional_text("criteria")?;
     let planned_as = metadata.optional_text("planned-as")?;
     let criteria = Criteria {
-        workload: options::workload(criteria_of.as_ref().unwrap_or(&workload)).map_err(anyhow::Error::msg)?,
-        nemesis: options::nemeses(planned_as.as_ref().unwrap_or(&nemesis)).map_err(anyhow::Error::msg)?,
+        workload: options::workload(criteria_of.as_deref().unwrap_or(workload)).map_err(anyhow::Error::msg)?,
+        nemesis: options::nemeses(planned_as.as_deref().unwrap_or(nemesis)).map_err(anyhow::Error::msg)?,
         nodes: &nodes,
         conditions: &metadata.conditions(folder)?,
         zero_ms: metadata.zero_ms(),
@@ -345,12 +351,12 @@ fn add_clojure_findings(
     }
 }
 
-fn run_info(metadata: &RunMetadata, folder: &Folder, ops: &[Op]) -> Result<RunInfo> {
+fn run_info(metadata: &RunMetadata, folder: &Folder, workload: String, nemesis: String, ops: &[Op]) -> Result<RunInfo> {
     Ok(RunInfo {
         title: "JEPSEN REPORT".into(),
         tier: Some("Jepsen".into()),
-        workload: metadata.text("workload")?,
-        nemesis: metadata.text("nemesis")?,
+        workload,
+        nemesis,
         nodes: metadata.texts("nodes"),
         duration_s: ops.last().map_or(0.0, |op| op.time as f64 / 1e9),
         concurrency: metadata.number("concurrency")?.try_into()?,
