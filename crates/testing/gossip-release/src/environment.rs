@@ -4,9 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use sha2::{Digest, Sha256};
 
+use crate::checkout::Checkout;
 use crate::process::{command, output};
 use crate::rows;
 use crate::settings::{Part, variable};
@@ -95,31 +96,6 @@ impl Facts {
     pub(crate) fn parse(text: &str) -> Facts {
         let facts = text.lines().filter_map(|line| line.split_once('\t'));
         Facts(facts.map(|(name, value)| (name.into(), value.into())).collect())
-    }
-}
-
-/// The state of the git checkout.
-#[derive(Debug)]
-pub(crate) struct Checkout {
-    pub(crate) commit: String,
-    /// Tracked files differ from the commit.
-    pub(crate) has_changes: bool,
-}
-
-impl Checkout {
-    pub(crate) fn read() -> Result<Checkout> {
-        let git = |arguments: &[&str]| {
-            let output = command("git").args(arguments).output().ok().filter(|output| output.status.success());
-            output.map(|output| output.stdout).with_context(|| format!("`git {}` failed", arguments.join(" ")))
-        };
-        Ok(Checkout {
-            commit: String::from_utf8_lossy(&git(&["rev-parse", "HEAD"])?).trim().into(),
-            has_changes: !git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty(),
-        })
-    }
-
-    pub(crate) fn describe(&self) -> String {
-        format!("{}{}", self.commit, if self.has_changes { " with changes" } else { "" })
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Every verdict comes from a result file and an exit code, never from a log or a report.
 
+mod checkout;
 mod comparison;
 mod counts;
 mod environment;
@@ -28,7 +29,7 @@ use gossip_harness::cli::{BAD_ARGUMENTS, CRASH};
 
 use crate::settings::BadInput;
 
-/// Run the test tiers and aggregate their results.
+/// Run the parts of a night or sign-off, and aggregate their results.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-release", version = gossip_flags::version::text())]
 enum Cli {

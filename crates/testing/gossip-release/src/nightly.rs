@@ -6,7 +6,8 @@ use anyhow::Result;
 use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
 
-use crate::environment::{self, Checkout};
+use crate::checkout::Checkout;
+use crate::environment;
 use crate::parts::{self, Record};
 use crate::results::{self, Results};
 use crate::rows::{Row, Verdict};

@@ -9,7 +9,7 @@ use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
 use sha2::{Digest, Sha256};
 
-use crate::settings::{Part, Purpose, Selection, Settings};
+use crate::settings::{Part, Purpose, ROTATION_NIGHTS, Selection, Settings};
 use crate::suite::Suite;
 
 /// The simulator's fault levels.
@@ -35,9 +35,6 @@ const FAULT_POINT_SECONDS: u64 = 90;
 
 /// The newest cluster level that refuses some RPCs with `LEVEL_TOO_LOW`. An upgrade starts above it.
 const HELD_LEVEL: u32 = 2;
-
-/// The number of consecutive nights that share the runs of a sign-off.
-pub(crate) const ROTATION_NIGHTS: u64 = 7;
 
 /// The most workloads that a nemesis meets by rotation.
 const ROTATING_WORKLOADS: usize = 2;

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 use gossip_check::report::stdout;
 use sha2::{Digest, Sha256};
 
-use crate::environment::{self, Checkout};
+use crate::checkout::Checkout;
+use crate::environment;
 use crate::process;
 use crate::settings::{Part, Programs};
 

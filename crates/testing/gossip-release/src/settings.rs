@@ -7,9 +7,11 @@ use anyhow::{Result, ensure};
 use gossip_harness::rng::fresh_seed;
 use gossip_harness::schedule::Nemesis;
 
-use crate::environment::Checkout;
-use crate::plan::ROTATION_NIGHTS;
+use crate::checkout::Checkout;
 use crate::suite::Suite;
+
+/// The number of consecutive nights that share the runs of a sign-off.
+pub(crate) const ROTATION_NIGHTS: u64 = 7;
 
 /// An argument, an environment variable or a folder that cannot be used. The exit code is 254.
 #[derive(Debug, thiserror::Error)]

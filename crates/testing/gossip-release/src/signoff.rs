@@ -13,7 +13,8 @@ use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
 
 use self::document::Document;
-use crate::environment::{self, Checkout, Facts};
+use crate::checkout::Checkout;
+use crate::environment::{self, Facts};
 use crate::parts::Record;
 use crate::results::{self, Results};
 use crate::rows::{self, Row, Verdict};
