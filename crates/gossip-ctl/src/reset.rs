@@ -82,15 +82,7 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
     };
 
     if let Some(current) = &current {
-        if !job::of(&current.run)?.is_some_and(|job| has_same_items(&job, &plan.job)) {
-            return Err(in_the_way(run, copy));
-        }
-        // Such a worker could continue in the new job, with its old command.
-        if current.run.status == RunStatus::Active && current.leased.is_some_and(|leased| leased > 0) {
-            remove(client, copy).await?;
-            let message = format!("{run} has workers. Stop them, or use `{GOSSIPCTL} run cancel {run}` first");
-            return Err(Failure::rejected("LEASE_HELD", message));
-        }
+        check_replaceable(client, current, copy, &plan).await?;
     }
 
     let replaced = async {
@@ -114,6 +106,22 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
     let mut json = show::run(&info).json;
     show::add(&mut json, json!({ "items": plan.job.items, "kept": kept }));
     Ok(show::done(format!("{run}: {} to run again", count(plan.job.items - kept, "item")), json))
+}
+
+/// Fails if the run is another job, or still has workers.
+async fn check_replaceable(client: &Client, current: &RunLoad, copy: &str, plan: &Plan) -> Result<(), Failure> {
+    let run = &current.run.run;
+    if !job::of(&current.run)?.is_some_and(|job| has_same_items(&job, &plan.job)) {
+        return Err(in_the_way(run, copy));
+    }
+
+    // Such a worker could continue in the new job, with its old command.
+    if current.run.status == RunStatus::Active && current.leased.is_some_and(|leased| leased > 0) {
+        remove(client, copy).await?;
+        let message = format!("{run} has workers. Stop them, or use `{GOSSIPCTL} run cancel {run}` first");
+        return Err(Failure::rejected("LEASE_HELD", message));
+    }
+    Ok(())
 }
 
 /// Returns the number of items that stay done.

@@ -85,7 +85,7 @@ impl Request {
                     wait_ms: millis(*total_wait),
                     waited_ms: 0,
                 };
-                client.grant(op, self.first, client.waiting(wait, request).await?)
+                client.grant(op, self.first, client.send_and_wait(wait, request).await?)
             }
             Source::Granted(grant) => Ok(grant.clone()),
         }

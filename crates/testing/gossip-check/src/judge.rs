@@ -210,6 +210,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     }
 
     let (found, is_replayed) = compare_with_model(&facts, options)?;
+    // A1 to A5, and E, which needs the same healthy periods.
     let (availability, availability_checks) = availability::check(&facts, options, is_replayed)?;
 
     let mut checks = check_invariants(&facts, &found, options);
