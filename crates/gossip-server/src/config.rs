@@ -27,14 +27,14 @@ const EXAMPLES: &str = "Examples:
   # A single node with a temporary data folder, for experiments
   gossip-worker dev
 
-  # Three nodes on one machine, one line each
+  # Three nodes on one machine
   P=n1=127.0.0.1:7001,n2=127.0.0.1:7002,n3=127.0.0.1:7003
-  gossip-worker --id n1 --listen 127.0.0.1:7001 --peers $P --data /tmp/gossip/n1
-  gossip-worker --id n2 --listen 127.0.0.1:7002 --peers $P --data /tmp/gossip/n2
-  gossip-worker --id n3 --listen 127.0.0.1:7003 --peers $P --data /tmp/gossip/n3
+  gossip-worker --id n1 --listen 127.0.0.1:7001 --peers $P --data gossip/n1 &
+  gossip-worker --id n2 --listen 127.0.0.1:7002 --peers $P --data gossip/n2 &
+  gossip-worker --id n3 --listen 127.0.0.1:7003 --peers $P --data gossip/n3 &
 
   # A fourth one, after `gossipctl add n4 127.0.0.1:7004`
-  gossip-worker --id n4 --listen 127.0.0.1:7004 --data /tmp/gossip/n4 \\
+  gossip-worker --id n4 --listen 127.0.0.1:7004 --data gossip/n4 \\
     --join 127.0.0.1:7001,127.0.0.1:7002
 
 Exit codes: 0 stopped by a signal, or removed from the cluster; 2 a flag, a port or the data folder is invalid (nothing \

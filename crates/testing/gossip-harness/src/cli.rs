@@ -45,7 +45,7 @@ Examples:
     --time-limit 120 --test-seed 1774
   gossip-verify test-all --time-limit 20 --jobs 2
   gossip-verify analyze store/latest
-  gossip-verify check history.edn";
+  gossip-verify check store/latest/history.edn";
 
 /// Run real nodes under load and faults, and check the recorded history.
 #[derive(Debug, Parser)]
