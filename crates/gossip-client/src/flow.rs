@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use self::window::Class;
 use self::window::{CallId, Window};
-use crate::clock::Moment;
 
 /// A waiter without a response for this long is assumed to be in the node's queue.
 const TIME_TO_QUEUE: Duration = Duration::from_millis(100);
@@ -46,8 +45,9 @@ pub(crate) struct Ticket {
 }
 
 impl Flow {
-    pub(crate) fn enter(&self, class: Class, due: Moment) -> Arc<Ticket> {
-        let call = self.update(|state, _| state.window.add(class, due));
+    /// Queues a call whose response is needed within this time.
+    pub(crate) fn enter(&self, class: Class, time_left: Duration) -> Arc<Ticket> {
+        let call = self.update(|state, now| state.window.add(class, now + time_left));
         Arc::new(Ticket { flow: self.clone(), call })
     }
 
@@ -95,6 +95,10 @@ impl Ticket {
             }
         }
         attempt.await
+    }
+
+    pub(crate) fn least_timeout(&self) -> Duration {
+        self.flow.update(|state, _| state.window.least_timeout(self.class()))
     }
 
     pub(crate) fn answered(&self) {

@@ -11,8 +11,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::clock::Moment;
-
 const MIN_LIMIT: usize = 32;
 const INITIAL_LIMIT: usize = 256;
 const MAX_LIMIT: usize = 4_096;
@@ -41,7 +39,7 @@ pub(crate) enum Class {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CallId {
     pub(super) class: Class,
-    due: Moment,
+    due: Instant,
     number: u64,
 }
 
@@ -63,6 +61,7 @@ pub(super) struct Window {
     first_sent: BTreeMap<CallId, Instant>,
     /// The estimated time of a call that waits for no other.
     base_latency: Duration,
+    last_latency: Duration,
     last_response: Option<Instant>,
     last_shrink: Option<Instant>,
     next_number: u64,
@@ -76,6 +75,7 @@ impl Default for Window {
             parked: BTreeSet::new(),
             first_sent: BTreeMap::new(),
             base_latency: Duration::ZERO,
+            last_latency: Duration::ZERO,
             last_response: None,
             last_shrink: None,
             next_number: 0,
@@ -85,7 +85,7 @@ impl Default for Window {
 
 impl Window {
     /// Queues a new call.
-    pub(super) fn add(&mut self, class: Class, due: Moment) -> CallId {
+    pub(super) fn add(&mut self, class: Class, due: Instant) -> CallId {
         let call = CallId { class, due, number: self.next_number };
         self.next_number += 1;
         self.classes[class as usize].queued.insert(call);
@@ -99,7 +99,8 @@ impl Window {
     /// Returns the next call that may send. After each change, call this until it returns `None`.
     pub(super) fn admit(&mut self, now: Instant) -> Option<CallId> {
         let mut first_of_each_class = self.classes.iter().filter_map(|calls| calls.queued.first());
-        let call = *first_of_each_class.find(|call| self.has_room(call.class))?;
+        let first = *first_of_each_class.find(|call| self.has_room(call.class))?;
+        let call = if first.class == Class::Renewal { self.first_timely_renewal(now).unwrap_or(first) } else { first };
 
         let calls = &mut self.classes[call.class as usize];
         calls.queued.remove(&call);
@@ -109,6 +110,25 @@ impl Window {
         }
         self.first_sent.entry(call).or_insert(now);
         Some(call)
+    }
+
+    /// The most urgent renewal that can still be answered before it is due. Under overload, the link would otherwise
+    /// carry only renewals that come too late.
+    fn first_timely_renewal(&self, now: Instant) -> Option<CallId> {
+        let earliest = CallId { class: Class::Renewal, due: now + 2 * self.last_latency, number: 0 };
+        self.classes[Class::Renewal as usize].queued.range(earliest..).next().copied()
+    }
+
+    /// The shortest timeout for an attempt. If many calls were all repeated within the usual time of a response, their
+    /// duplicates could fill the link.
+    pub(super) fn least_timeout(&self, class: Class) -> Duration {
+        let calls = &self.classes[class as usize];
+        let is_busy = calls.probes.is_none() && calls.in_flight.len() > MIN_LIMIT / 2;
+        if is_busy { self.slowest_usual_response() } else { Duration::ZERO }
+    }
+
+    fn slowest_usual_response(&self) -> Duration {
+        3 * self.base_latency
     }
 
     fn has_room(&self, class: Class) -> bool {
@@ -133,6 +153,7 @@ impl Window {
         let latency = now - sent;
         let silence = self.last_response.replace(now).map_or(latency, |last| now - last);
         self.base_latency = self.base_latency.max(silence).min(latency);
+        self.last_latency = latency;
 
         // A call may also wait for the sync before its own.
         let queue_time = latency.saturating_sub(2 * self.base_latency);
@@ -148,7 +169,7 @@ impl Window {
     pub(super) fn failed(&mut self, call: CallId, now: Instant) {
         if let Some(sent) = self.timed_from(call) {
             // If commits take longer than an attempt, every call has a timeout before it succeeds.
-            if now - sent < 3 * self.base_latency {
+            if now - sent < self.slowest_usual_response() {
                 return;
             }
             if self.classes[call.class as usize].probes.is_none() {

@@ -212,7 +212,7 @@ impl Task {
         let renew = || async {
             self.check_holder(&belief)?;
             // The lease is timed from the op id, so that is created only when it can be sent.
-            let client = client.admit_renewal(belief.until()).await;
+            let client = client.admit_renewal(belief.until().before(self.timing.notice)).await;
             Ok(client.renew(client.op_id(), run, &lease, options.lease).await?.believed_until)
         };
 

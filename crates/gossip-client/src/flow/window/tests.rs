@@ -7,7 +7,7 @@ fn ms(millis: u64) -> Duration {
 }
 
 fn add(window: &mut Window, class: Class, count: usize) -> Vec<CallId> {
-    (0..count).map(|_| window.add(class, Moment::from_nanos(1))).collect()
+    (0..count).map(|_| window.add(class, Instant::now())).collect()
 }
 
 fn admit_all(window: &mut Window, now: Instant) -> Vec<CallId> {
@@ -41,10 +41,35 @@ fn renewals_go_first_in_the_order_of_their_expiry() {
     let requests = admit_all(&mut window, now);
     assert_eq!(requests.len(), INITIAL_LIMIT);
 
-    let later = window.add(Class::Renewal, Moment::from_nanos(9));
-    let earlier = window.add(Class::Renewal, Moment::from_nanos(8));
+    let later = window.add(Class::Renewal, now + ms(9));
+    let earlier = window.add(Class::Renewal, now + ms(8));
     window.remove(requests[0]);
     assert_eq!(admit_all(&mut window, now), [earlier, later]);
+}
+
+#[test]
+fn a_renewal_that_would_be_answered_too_late_goes_last() {
+    let mut window = Window::default();
+    let now = serve(&mut window, Instant::now(), 1, Duration::ZERO, ms(500));
+
+    let [late, urgent, relaxed] = [400, 1_500, 9_000].map(|left| window.add(Class::Renewal, now + ms(left)));
+    assert_eq!(admit_all(&mut window, now), [urgent, relaxed, late]);
+}
+
+#[test]
+fn only_a_busy_client_extends_its_timeouts_and_not_in_an_outage() {
+    let mut window = Window::default();
+    let now = serve(&mut window, Instant::now(), 1, Duration::ZERO, ms(1_200));
+    let few = add(&mut window, Class::Renewal, 3);
+    admit_all(&mut window, now);
+    assert_eq!(window.least_timeout(Class::Renewal), Duration::ZERO);
+
+    add(&mut window, Class::Renewal, 100);
+    admit_all(&mut window, now);
+    assert_eq!(window.least_timeout(Class::Renewal), ms(3_600));
+
+    window.failed(few[0], now + ms(3_600));
+    assert_eq!(window.least_timeout(Class::Renewal), Duration::ZERO);
 }
 
 #[test]
