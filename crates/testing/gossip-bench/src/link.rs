@@ -10,6 +10,9 @@ use tokio::time::{Instant, sleep_until};
 
 /// Connections take turns after this many bytes.
 const CHUNK: usize = 16 << 10;
+/// A real link delivers packets. So a chunk that would take longer than this is delivered in parts.
+const LONGEST_CHUNK: Duration = Duration::from_millis(250);
+const PACKET: usize = 1_448;
 
 /// The default is unlimited.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,8 +38,11 @@ impl Link {
         let send = async move {
             let mut buffer = vec![0; CHUNK];
             while let length @ 1.. = from.read(&mut buffer).await? {
-                let arrival = self.transmit(length).await;
-                sent.send((arrival, buffer[..length].to_vec())).await.map_err(io::Error::other)?;
+                let is_long = self.speed.borrow().time_per_byte * length as u32 > LONGEST_CHUNK;
+                for part in buffer[..length].chunks(if is_long { PACKET } else { CHUNK }) {
+                    let arrival = self.transmit(part.len()).await;
+                    sent.send((arrival, part.to_vec())).await.map_err(io::Error::other)?;
+                }
             }
             Ok(())
         };
