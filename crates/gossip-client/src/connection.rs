@@ -1,8 +1,8 @@
 //! The connection to one address, and how to find out whether it still works.
 
 use std::error::Error as _;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -26,7 +26,7 @@ pub(crate) struct Connection {
     /// When the last probe was answered. It is locked during a probe, so that all calls share one.
     probed: Mutex<Option<Instant>>,
     has_responded: AtomicBool,
-    last_commit: std::sync::Mutex<Option<Commit>>,
+    last_commit: Arc<std::sync::Mutex<Option<Commit>>>,
 }
 
 /// The times of a successful write.
@@ -44,8 +44,15 @@ impl Connection {
             pipeline: Pipeline::new(Handle::current()),
             probed: Mutex::default(),
             has_responded: AtomicBool::new(false),
-            last_commit: std::sync::Mutex::default(),
+            last_commit: Arc::default(),
         }
+    }
+
+    /// A new connection to the same address. Its requests may queue on the link behind those of this one.
+    pub(crate) fn replacement(&self, channel: Channel) -> Self {
+        let new = Connection { last_commit: Arc::clone(&self.last_commit), ..Connection::new(&self.address, channel) };
+        new.pipeline.inherit(&self.pipeline);
+        new
     }
 
     /// Whether a node has ever responded on this connection, even with an error.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use gossip_tls::Dialer;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::background;
 use crate::connection::Connection;
@@ -254,14 +254,14 @@ impl Pool {
             state.channels.retain(|known, _| self.endpoints.contains(known));
             state.silent.retain(|known, _| self.endpoints.contains(known));
         }
-        let connection = self.open(address)?;
+        let connection = self.open(address, |channel| Connection::new(address, channel))?;
         state.channels.insert(address.to_string(), Arc::clone(&connection));
         Ok(connection)
     }
 
-    fn open(&self, address: &str) -> Result<Arc<Connection>, Error> {
+    fn open(&self, address: &str, wrap: impl FnOnce(Channel) -> Connection) -> Result<Arc<Connection>, Error> {
         let _entered = self.background.get().map(Handle::enter);
-        Ok(Arc::new(Connection::new(address, self.dialer.connect_lazy(&endpoint(address, self.connect)?))))
+        Ok(Arc::new(wrap(self.dialer.connect_lazy(&endpoint(address, self.connect)?))))
     }
 
     /// Replaces a connection whose node has been unable to serve for `tolerance`. An endpoint may be a load balancer,
@@ -276,7 +276,8 @@ impl Pool {
         }
         let is_due = self.endpoints.contains(&old.address)
             && self.lock().failing.entry(old.address.clone()).or_insert(Failing::new(tolerance)).is_due(tolerance);
-        let Some(Ok(new)) = is_due.then(|| self.open(&old.address)) else { return };
+        let Some(Ok(new)) = is_due.then(|| self.open(&old.address, |channel| old.replacement(channel))) else { return };
+
         let (pool, old) = (Arc::downgrade(self), Arc::downgrade(old));
         tokio::spawn(async move {
             if new.probe().await

@@ -34,7 +34,7 @@ impl Losses {
     }
 
     /// Warns once for all leases whose holders have stalled together.
-    pub(crate) fn warn_of_stall(&self, stall: Range<Moment>, run: &str, stops_renewing: bool) {
+    pub(crate) fn warn_of_stall(&self, stall: Range<Moment>, run: &str, shard: &str, stops_renewing: bool) {
         if stall.start.as_nanos() < self.stall_warning.load(Ordering::Relaxed) {
             return;
         }
@@ -46,7 +46,7 @@ impl Losses {
             "The lease is still renewed; to limit that, use Client::with_stall_limit"
         };
         let text = format!(
-            "the holder of a lease in {run} has not run for {:.1?}. {consequence}",
+            "the holder of {shard} in {run} has not run for {:.1?}. {consequence}",
             stall.end.since(stall.start)
         );
 

@@ -61,7 +61,10 @@ pub(super) struct Window {
     first_sent: BTreeMap<CallId, Instant>,
     /// The estimated time of a call that waits for no other.
     base_latency: Duration,
-    last_latency: Duration,
+    /// The longest time of recent calls. Each response lowers it a little.
+    peak_latency: Duration,
+    /// How long responses have arrived without a long gap.
+    steady_for: Duration,
     last_response: Option<Instant>,
     last_shrink: Option<Instant>,
     next_number: u64,
@@ -75,7 +78,8 @@ impl Default for Window {
             parked: BTreeSet::new(),
             first_sent: BTreeMap::new(),
             base_latency: Duration::ZERO,
-            last_latency: Duration::ZERO,
+            peak_latency: Duration::ZERO,
+            steady_for: Duration::ZERO,
             last_response: None,
             last_shrink: None,
             next_number: 0,
@@ -115,7 +119,7 @@ impl Window {
     /// The most urgent renewal that can still be answered before it is due. Under overload, the link would otherwise
     /// carry only renewals that come too late.
     fn first_timely_renewal(&self, now: Instant) -> Option<CallId> {
-        let earliest = CallId { class: Class::Renewal, due: now + 2 * self.last_latency, number: 0 };
+        let earliest = CallId { class: Class::Renewal, due: now + 2 * self.peak_latency, number: 0 };
         self.classes[Class::Renewal as usize].queued.range(earliest..).next().copied()
     }
 
@@ -149,19 +153,39 @@ impl Window {
         self.classes.iter_mut().for_each(|calls| calls.probes = None);
         let Some(sent) = self.timed_from(call) else { return };
 
-        // While no response arrived at all, the call was not waiting for the others.
         let latency = now - sent;
-        let silence = self.last_response.replace(now).map_or(latency, |last| now - last);
-        self.base_latency = self.base_latency.max(silence).min(latency);
-        self.last_latency = latency;
+        self.estimate_latencies(latency, now);
 
         // A call may also wait for the sync before its own.
         let queue_time = latency.saturating_sub(2 * self.base_latency);
         let has_backlog = self.classes.iter().any(|calls| !calls.queued.is_empty());
         if queue_time > LONG_QUEUE {
             self.shrink(sent, now);
+            // On a narrow link, half of the window can still be far too much.
+            if self.base_latency <= LONG_QUEUE / 2 {
+                self.limit = MIN_LIMIT.max(self.limit - 1);
+            }
         } else if queue_time < SHORT_QUEUE && has_backlog {
             self.limit = MAX_LIMIT.min(self.limit + 1);
+        }
+    }
+
+    fn estimate_latencies(&mut self, latency: Duration, now: Instant) {
+        self.peak_latency = latency.max(self.peak_latency.mul_f64(0.99));
+
+        // While no response arrived at all, the call was not waiting for the others.
+        let silence = self.last_response.replace(now).map_or(latency, |last| now - last);
+        self.base_latency = self.base_latency.max(silence).min(latency);
+
+        // A slow disk responds in batches. After a single stall, a link responds steadily, and the estimate must fall.
+        if silence >= self.base_latency / 2 {
+            self.steady_for = Duration::ZERO;
+            return;
+        }
+        self.steady_for += silence;
+        if self.steady_for > LONG_QUEUE && self.base_latency > LONG_QUEUE / 2 {
+            self.base_latency /= 2;
+            self.steady_for = Duration::ZERO;
         }
     }
 

@@ -210,7 +210,7 @@ impl Task {
         let client = &client.with_times(deadline, attempt.min(self.timing.every / 2));
         let Request { ref run, first, options, .. } = self.request;
         let renew = || async {
-            self.check_holder(&belief)?;
+            self.check_holder(&lease, &belief)?;
             // The lease is timed from the op id, so that is created only when it can be sent.
             let client = client.admit_renewal(belief.until().before(self.timing.notice)).await;
             Ok(client.renew(client.op_id(), run, &lease, options.lease).await?.believed_until)
@@ -224,14 +224,14 @@ impl Task {
     }
 
     /// Warns if the holder has stalled, and fails beyond the client's limit.
-    fn check_holder(&self, belief: &LeaseValidity) -> Result<(), Error> {
+    fn check_holder(&self, lease: &LeaseRef, belief: &LeaseValidity) -> Result<(), Error> {
         let limit = self.client.stall_limit;
         let stall = belief.holder_due()..belief.now();
         if stall.end.since(stall.start) <= limit.unwrap_or(self.request.options.lease.saturating_mul(STALLED_LEASES)) {
             return Ok(());
         }
 
-        self.client.losses().warn_of_stall(stall, &self.request.run, limit.is_some());
+        self.client.losses().warn_of_stall(stall, &self.request.run, &lease.shard, limit.is_some());
         if limit.is_some() { Err(Error::own(LEASE_LOST, true, "the holder has stalled")) } else { Ok(()) }
     }
 

@@ -121,6 +121,24 @@ fn a_slow_link_shrinks_the_window_but_stays_busy() {
 }
 
 #[test]
+fn a_single_stall_of_a_slow_link_does_not_leave_a_long_queue() {
+    let mut window = Window::default();
+    let start = Instant::now();
+    add(&mut window, Class::Renewal, 3_000);
+    let mut on_link = VecDeque::from(admit_all(&mut window, start));
+
+    let mut now = start + ms(2_500);
+    for _ in 0..1_000 {
+        now += ms(10);
+        let call = on_link.pop_front().expect("the link stays busy");
+        window.answered(call, now);
+        window.remove(call);
+        on_link.extend(admit_all(&mut window, now));
+    }
+    assert!(ms(10) * on_link.len() as u32 <= 2 * LONG_QUEUE, "{}", on_link.len());
+}
+
+#[test]
 fn slow_commits_grow_the_window_despite_their_timeouts() {
     let mut window = Window::default();
     let start = serve(&mut window, Instant::now(), 10, Duration::ZERO, ms(5));
