@@ -118,6 +118,17 @@ check_failed_backup() {
     on n2 "test -e $old; mv operator.key /etc/gossip/; systemctl start gossip-backup; test ! -e $old"
 }
 
+check_damaged_backup() {
+    local newest=/var/backups/gossip/daily-9999
+    on n1 "echo damaged >$newest"
+    # In a condition, `follow` continues after a failed block, as a hurried operator would.
+    if follow "$production_page" Restore; then echo 'a damaged backup was restored' >&2 && return 1; fi
+
+    on n1 "rm $newest"
+    eventually is_healthy
+    as_operator 'gossipctl run get before-backup'
+}
+
 check_restore() {
     local fence
     as_operator 'gossipctl run create after-backup'
@@ -155,6 +166,7 @@ check_production() {
     check_lost_disk
     check_proxy
     check_failed_backup
+    check_damaged_backup
     check_restore
     check_removed_node
 }
