@@ -61,13 +61,13 @@
                                            (remote/connection-error? exception))))))
 
 (defn- prepare!
-  "Prints what a run will do, creates its folder, and returns its test map."
+  "Prints what a run will do, creates its folder as `latest`, and returns its test map."
   [options plan]
   (let [test     (jepsen/prepare-test (core/gossip-test (core/settings options plan)))
         schedule (verify/schedule-text (:schedule plan))]
-    (println (reproduction/command test))
-    (println schedule)
+    (run! println [(reproduction/command test) schedule])
     (spit (store/path! test "schedule.edn") schedule)
+    (store/update-symlinks! test)
     (cond-> test
       (:tls test) (assoc :certs (certs/create! test (store/path! test "certs"))))))
 
