@@ -3,7 +3,7 @@
 use futures::Stream;
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::client::Grpc;
-use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
@@ -11,10 +11,6 @@ use tonic::{Request, Status, Streaming};
 /// The size limit for responses. The largest ones are a split into 256 children with 4 KiB keys (2 MiB), a list page
 /// (1 MiB of rows), and the member list (up to 69 KiB per node).
 pub(crate) const LARGEST_ANSWER: usize = 8 << 20;
-
-/// A stream starts a new HTTP/2 frame after this many bytes. A node reads only whole frames, so on a slow link
-/// it would look silent while a large one arrives.
-const FRAME_BYTES: usize = 1_024;
 
 /// Calls the RPC at `path` once, and returns the encoded response.
 pub(crate) async fn call(channel: Channel, path: &'static str, request: Request<Vec<u8>>) -> Result<Bytes, Status> {
@@ -61,10 +57,6 @@ impl Encoder for BytesCodec {
     fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         buffer.put_slice(&message);
         Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(8 * FRAME_BYTES, FRAME_BYTES)
     }
 }
 
