@@ -122,7 +122,7 @@ impl Output {
             has_written: AtomicBool::new(false),
             has_sync_failed: Mutex::new(false),
             // A persistent command's result comes with its answer.
-            // What it prints belongs to no item, so it is not held.
+            // Its output belongs to no item, so it is not buffered.
             is_stdout_live: args.live && !args.persistent,
             is_stderr_live: args.live || args.persistent,
             // The reader of a pipe may write to the terminal too.

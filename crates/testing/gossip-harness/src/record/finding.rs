@@ -10,7 +10,7 @@ use super::result::LOAD;
 pub struct Finding {
     /// The guarantee whose row fails. Without one, the report lists a node failure.
     pub guarantee: Option<Invariant>,
-    /// What was wrong.
+    /// A description of the violation.
     pub message: String,
 }
 

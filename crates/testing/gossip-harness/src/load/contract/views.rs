@@ -1,5 +1,5 @@
 //! The messages that reads must return, built from the model.
-//! What the model does not know is copied from the actual response.
+//! Fields that the model cannot predict are copied from the actual response.
 
 use gossip_check::service::{Cursor, Kind, Moment, Range, Run, Shard, Status};
 use gossip_proto::v1;
