@@ -1,12 +1,11 @@
-//! Sends requests whose messages are already encoded.
+//! Sends a unary request whose message is already encoded.
 
-use futures::Stream;
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 /// The size limit for responses. The largest ones are a split into 256 children with 4 KiB keys (2 MiB), a list page
 /// (1 MiB of rows), and the member list (up to 69 KiB per node).
@@ -14,22 +13,9 @@ pub(crate) const LARGEST_ANSWER: usize = 8 << 20;
 
 /// Calls the RPC at `path` once, and returns the encoded response.
 pub(crate) async fn call(channel: Channel, path: &'static str, request: Request<Vec<u8>>) -> Result<Bytes, Status> {
-    Ok(ready(channel).await?.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
-}
-
-/// Opens a stream in both directions.
-pub(crate) async fn open(
-    channel: Channel,
-    path: &'static str,
-    request: Request<impl Stream<Item = Vec<u8>> + Send + 'static>,
-) -> Result<Streaming<Bytes>, Status> {
-    Ok(ready(channel).await?.streaming(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
-}
-
-async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {
     let mut grpc = Grpc::new(channel).max_decoding_message_size(LARGEST_ANSWER);
     grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    Ok(grpc)
+    Ok(grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
 }
 
 /// Passes encoded messages through.
