@@ -29,20 +29,31 @@ pub(crate) async fn run(shared: &Shared) {
     futures::join!(repeat(shared, watch), repeat(shared, pipeline), repeat(shared, backup));
 }
 
+/// A connection to one process of a node.
+struct Source {
+    channel: Channel,
+    node: usize,
+    process: Option<u64>,
+}
+
+impl Source {
+    fn connect(node: usize) -> Self {
+        let endpoint = Endpoint::from_shared(format!("http://{}", nodes::address(node))).expect("a valid address");
+        let channel = Dialer::default().connect_lazy(&endpoint.initial_stream_window_size(WINDOW));
+        Source { channel, node, process: nodes::with(node, |node| node.steady_process()) }
+    }
+
+    fn may_have_stopped(&self) -> bool {
+        self.process.is_none() || self.process != nodes::with(self.node, |node| node.steady_process())
+    }
+}
+
 /// `read` returns `None` if its stream did not end normally.
-async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Channel) -> Option<Checked>) {
+async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Source) -> Option<Checked>) {
     while Stress::SlowReaders.is_on() {
         shared.rest(within(100, 2_000)).await;
         let node = index(shared.scenario.nodes);
-        let endpoint = Endpoint::from_shared(format!("http://{}", nodes::address(node))).expect("a valid address");
-        let channel = Dialer::default().connect_lazy(&endpoint.initial_stream_window_size(WINDOW));
-
-        let process = || nodes::with(node, |node| node.steady_process());
-        let first_process = process();
-        let Some(Some(Err(finding))) = shared.until_over(read(shared, channel)).await else { continue };
-
-        // The contract lets a node end its streams when it stops.
-        if first_process.is_some() && process() == first_process {
+        if let Some(Some(Err(finding))) = shared.until_over(read(shared, Source::connect(node))).await {
             finding.on_node(node).report();
         }
     }
@@ -57,18 +68,20 @@ async fn read_late<T>(response: Response<Streaming<T>>) -> Option<Vec<T>> {
     response.into_inner().try_collect().await.ok()
 }
 
-async fn watch(shared: &Shared, channel: Channel) -> Option<Checked> {
+async fn watch(shared: &Shared, source: Source) -> Option<Checked> {
     let run = shared.current_run.borrow().clone()?;
     let request = WatchRunRequest { tenant: RECORDED_TENANT.into(), run };
-    let responses = read_late(RunServiceClient::new(channel).watch_run(request).await.ok()?).await?;
+    let responses = read_late(RunServiceClient::new(source.channel.clone()).watch_run(request).await.ok()?).await?;
 
     let changes: Vec<_> = responses.into_iter().filter_map(|response| response.run).collect();
     let is_ordered = changes.is_sorted_by(|a, b| a.changed_at < b.changed_at);
     let has_end = changes.last().is_some_and(|run| run.status() == RunStatus::Cancelled);
-    Some(ensure(is_ordered && has_end, "reader", || format!("a watch ended after the changes {changes:?}")))
+    // The contract lets a node end a watch when it stops.
+    let may_end = has_end || source.may_have_stopped();
+    Some(ensure(is_ordered && may_end, "reader", || format!("a watch ended after the changes {changes:?}")))
 }
 
-async fn pipeline(_: &Shared, channel: Channel) -> Option<Checked> {
+async fn pipeline(_: &Shared, source: Source) -> Option<Checked> {
     let claim = || ClaimRequest {
         tenant: "readers".into(),
         run: "absent".into(),
@@ -79,19 +92,21 @@ async fn pipeline(_: &Shared, channel: Channel) -> Option<Checked> {
     };
     let calls = (0..PIPELINED_CALLS).map(move |id| PipelineRequest { id, call: Some(Call::Claim(claim())) });
     let responses =
-        read_late(PipelineServiceClient::new(channel).pipeline(futures::stream::iter(calls)).await.ok()?).await?;
+        read_late(PipelineServiceClient::new(source.channel).pipeline(futures::stream::iter(calls)).await.ok()?)
+            .await?;
 
     let mut ids: Vec<u64> = responses.iter().map(|response| response.id).collect();
     ids.sort_unstable();
     Some(ensure(ids.iter().copied().eq(0..PIPELINED_CALLS), "reader", || format!("a pipeline answered only {ids:?}")))
 }
 
-async fn backup(shared: &Shared, channel: Channel) -> Option<Checked> {
+async fn backup(shared: &Shared, source: Source) -> Option<Checked> {
     // A node makes one backup at a time, and the contract load expects its own to succeed.
     if shared.scenario.extra == Extra::Contract {
         return None;
     }
-    let responses = read_late(ClusterServiceClient::new(channel).backup(BackupRequest::default()).await.ok()?).await?;
+    let responses =
+        read_late(ClusterServiceClient::new(source.channel).backup(BackupRequest::default()).await.ok()?).await?;
 
     let mut check = gossip_common::backup::Check::default();
     responses.iter().for_each(|response| check.feed(&response.piece));
