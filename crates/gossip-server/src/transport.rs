@@ -171,6 +171,8 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_millis(500))
         .keep_alive_timeout(ping_timeout)
+        // Otherwise a connection that died in a partition would fail the next request, however late that comes.
+        .keep_alive_while_idle(true)
         .http2_max_concurrent_reset_streams(4096)
         .http2_max_local_error_reset_streams(LATE_FRAMES)
         .initial_stream_window_size(8 << 20)
@@ -219,4 +221,24 @@ pub fn root_cause(error: &tonic::transport::Error) -> (String, bool) {
         source = error.source();
     }
     (cause, lookup)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_idle_connection_to_a_silent_node_is_closed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let _channel = connect(&address, &Dialer::default()).await.unwrap();
+        let (mut socket, _) = listener.accept().await.unwrap();
+
+        let closed = timeout(Duration::from_secs(30), socket.read_to_end(&mut Vec::new())).await;
+        assert!(closed.is_ok(), "the connection is still open");
+    }
 }
