@@ -1,10 +1,12 @@
 //! Node selection and the connection pool.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use futures::future::{Either, select};
 use gossip_tls::Dialer;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -278,16 +280,38 @@ impl Pool {
             && self.lock().failing.entry(old.address.clone()).or_insert(Failing::new(tolerance)).is_due(tolerance);
         let Some(Ok(new)) = is_due.then(|| self.open(&old.address, |channel| old.replacement(channel))) else { return };
 
-        let (pool, old) = (Arc::downgrade(self), Arc::downgrade(old));
+        let pool = Arc::downgrade(self);
+        let old = Arc::clone(old);
         tokio::spawn(async move {
-            if new.probe().await
-                && let Some(pool) = pool.upgrade()
-                && let Some(current) = pool.lock().channels.get_mut(&new.address)
-                && Arc::as_ptr(current) == old.as_ptr()
-            {
-                *current = new;
+            let (works, is_old_silent) = match select(pin!(old.probe()), pin!(new.probe())).await {
+                Either::Left((_, new_probe)) => (new_probe.await, false),
+                Either::Right((works, _)) => (works, true),
+            };
+            let Some(pool) = pool.upgrade().filter(|_| works) else { return };
+
+            pool.replace(&old, new);
+            if is_old_silent {
+                pool.reconnect_all_except(&old.address);
             }
         });
+    }
+
+    fn replace(&self, old: &Arc<Connection>, new: Arc<Connection>) {
+        if let Some(current) = self.lock().channels.get_mut(&old.address)
+            && Arc::ptr_eq(current, old)
+        {
+            *current = new;
+        }
+    }
+
+    /// A firewall that has lost one connection has probably lost all. Each would otherwise cost a call a timeout.
+    fn reconnect_all_except(self: &Arc<Self>, replaced: &str) {
+        for address in self.endpoints.iter().filter(|address| *address != replaced) {
+            let connection = self.lock().channels.get(address).cloned();
+            if let Some(connection) = connection {
+                self.reconnect(&connection, Duration::ZERO);
+            }
+        }
     }
 
     /// Drops the connection to this address, so that the next call reconnects.
@@ -356,6 +380,14 @@ fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::copy_bidirectional;
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::sync::Notify;
+    use tokio::time::{sleep, timeout};
+    use tonic::service::Routes;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+
     use super::*;
 
     fn pool(endpoints: &[&str]) -> Result<Pool, Error> {
@@ -451,5 +483,52 @@ mod tests {
             assert_eq!(error.reason, "INVALID_ARGUMENT");
             assert!(error.definite && error.message.contains(part), "{error}");
         }
+    }
+
+    /// Starts a server behind a firewall. The connections that are open at a `reset` stay silent afterwards.
+    async fn server_behind_firewall(reset: Arc<Notify>) -> String {
+        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server_address = server.local_addr().unwrap();
+        tokio::spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(TcpIncoming::from(server)));
+
+        let firewall = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = firewall.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((mut outside, _)) = firewall.accept().await {
+                let mut inside = TcpStream::connect(server_address).await.unwrap();
+                let reset = Arc::clone(&reset);
+                tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        () = reset.notified() => std::future::pending().await,
+                        _ = copy_bidirectional(&mut outside, &mut inside) => {}
+                    }
+                });
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn one_dead_connection_makes_the_pool_replace_the_others() {
+        let reset = Arc::new(Notify::new());
+        let first = server_behind_firewall(Arc::clone(&reset)).await;
+        let second = server_behind_firewall(Arc::clone(&reset)).await;
+        let pool = Arc::new(pool(&[&first, &second]).unwrap());
+        let used = pool.connection(&first).unwrap();
+        let idle = pool.connection(&second).unwrap();
+        assert!(used.probe().await && idle.probe().await);
+
+        reset.notify_waiters();
+        pool.reconnect(&used, Duration::ZERO);
+
+        let replaced = async {
+            while Arc::ptr_eq(&pool.connection(&second).unwrap(), &idle) {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), replaced).await.expect("the idle connection is replaced");
+        assert!(pool.connection(&first).unwrap().probe().await);
+        assert!(pool.connection(&second).unwrap().probe().await);
     }
 }

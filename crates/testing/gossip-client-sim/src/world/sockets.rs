@@ -245,6 +245,7 @@ impl AsyncWrite for Connection {
         if let State::Dead { was_used, .. } = &mut *self.control.state() {
             // A caller cannot know that an idle connection is dead before it uses it.
             if !std::mem::replace(was_used, true) && !is_accepted {
+                tracing::info!("writes to a dead connection to {}", peer.name());
                 note_disturbance(local, peer, DETECTION);
             }
             return Poll::Ready(Ok(bytes.len()));
