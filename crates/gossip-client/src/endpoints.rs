@@ -62,6 +62,8 @@ struct State {
     favourite: String,
     channels: HashMap<String, Arc<Connection>>,
     silent: HashMap<String, Unresponsive>,
+    /// The address in the last leader hint, if it was unresponsive then.
+    unreachable_leader: Option<String>,
     /// The endpoints whose node recently could not serve.
     failing: HashMap<String, Failing>,
     /// How many times the client has switched away from an address.
@@ -143,6 +145,7 @@ impl Pool {
             favourite: first.clone(),
             channels: HashMap::new(),
             silent: HashMap::new(),
+            unreachable_leader: None,
             failing: HashMap::new(),
             turns: 0,
             left: HashMap::new(),
@@ -212,13 +215,17 @@ impl Pool {
             Direction::To { leader, from } => {
                 let leader = bare(&leader).to_string();
                 forward = state.silent.contains_key(&leader);
+                state.unreachable_leader = forward.then(|| leader.clone());
                 state.leave(&from, &self.endpoints);
                 if !forward {
                     state.favourite = leader;
                 }
             }
             Direction::Away(failed) => {
-                forward = state.silent.contains_key(&failed) && !self.endpoints.contains(&failed);
+                // The node that was asked to forward may be isolated, so the next one is asked too.
+                let hinted = Some(&failed).filter(|failed| !self.endpoints.contains(failed));
+                let leader = hinted.or(state.unreachable_leader.as_ref());
+                forward = leader.is_some_and(|leader| state.silent.contains_key(leader));
                 state.leave(&failed, &self.endpoints);
             }
         }
@@ -483,6 +490,23 @@ mod tests {
             assert_eq!(error.reason, "INVALID_ARGUMENT");
             assert!(error.definite && error.message.contains(part), "{error}");
         }
+    }
+
+    #[test]
+    fn every_follower_is_asked_to_forward_while_the_leader_is_unreachable() {
+        let pool = pool(&["leader:1", "follower:2", "isolated:3"]).unwrap();
+        let ask = |direction| {
+            let choice = pool.choose(direction);
+            (choice.address, choice.forward)
+        };
+        pool.is_silent("leader:1");
+
+        assert_eq!(ask(away("leader:1")), ("follower:2".into(), false));
+        assert_eq!(ask(to("leader:1", "follower:2")), ("isolated:3".into(), true));
+        assert_eq!(ask(away("isolated:3")), ("follower:2".into(), true));
+
+        pool.answers("leader:1");
+        assert_eq!(ask(away("follower:2")), ("leader:1".into(), false));
     }
 
     /// Starts a server behind a firewall. The connections that are open at a `reset` stay silent afterwards.
