@@ -9,8 +9,9 @@ use tokio::sync::watch;
 use crate::record::Record;
 use crate::scenario::Scenario;
 use crate::world::hosts::WORKERS;
+use crate::world::network::LINK_FAULTS;
 use crate::world::stress::Stress;
-use crate::world::time::{Millis, now, sleep, sleep_until};
+use crate::world::time::{Millis, now, sleep, wait_for};
 
 pub(crate) struct Shared {
     pub(crate) scenario: Scenario,
@@ -49,11 +50,16 @@ impl Shared {
     }
 
     /// Sleeps between two pieces of work, and through the pause of the whole load.
+    ///
+    /// The load continues while a worker is isolated. Otherwise, a history could have only that worker's failing
+    /// calls, which look like an outage of the cluster.
     pub(super) async fn rest(&self, time: Millis) {
         sleep(time).await;
-        if Stress::Pause.is_on() && self.scenario.pause.contains(&now()) {
+
+        let has_isolated_worker = || LINK_FAULTS.with_borrow(|faults| !faults.isolated.is_empty());
+        if Stress::Pause.is_on() && self.scenario.pause.contains(&now()) && !has_isolated_worker() {
             Stress::Pause.count(1);
-            sleep_until(self.scenario.pause.end).await;
+            wait_for(self.scenario.pause.end - now(), has_isolated_worker).await;
         }
     }
 
