@@ -197,7 +197,7 @@ impl<'a> Nemesis<'a> {
         for &node in &started {
             let none_has_moved = nodes::all().all(|node| nodes::with(node, |node| node.port == FIRST_PORT));
             if self.scenario.extra == Extra::Moves && self.scenario.nodes > 1 && none_has_moved {
-                nodes::with(node, |node| node.port += 1);
+                nodes::with(node, Node::move_if_joined);
             }
             nodes::with(node, Node::start);
         }

@@ -22,6 +22,10 @@ impl Durable {
         Durable { term, vote, last_index: last_entry.max(snapshot_index) }
     }
 
+    pub fn has_entries(&self) -> bool {
+        self.last_index > 0
+    }
+
     /// Adds a write that has been synced.
     pub fn add(&mut self, write: &Persist) {
         if let Some(snapshot) = &write.snapshot {

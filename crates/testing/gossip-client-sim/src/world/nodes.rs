@@ -85,6 +85,13 @@ impl Node {
         matches!(self.membership, Membership::Founder | Membership::Rejoined)
     }
 
+    /// Changes its port, unless it has yet to join. The cluster admits a node only at the address that was added.
+    pub(crate) fn move_if_joined(&mut self) {
+        if self.durable.has_entries() {
+            self.port += 1;
+        }
+    }
+
     pub(crate) fn set_low_on_space(&mut self, is_low: bool) {
         self.is_low_on_space = is_low;
         self.disk.set_free_bytes(if is_low { LOW_SPACE } else { AMPLE_SPACE });
@@ -92,6 +99,7 @@ impl Node {
 
     pub(crate) fn replace_disk(&mut self) {
         self.disk = SimFs::seeded(bits() as u32);
+        self.durable = Durable::default();
         self.set_low_on_space(self.is_low_on_space);
     }
 
