@@ -314,7 +314,8 @@ pub(crate) fn sections(rows: &[Row]) -> String {
             );
         }
         if part == Part::Local {
-            let _ = write!(text, "\n### Contract coverage\n\n{}", coverage::table(&total_counts(part, rows)));
+            text += "\n### Contract coverage\n\nA missing entry changes only the verdict of a sign-off.\n\n";
+            text += &coverage::table(&total_counts(part, rows));
         }
     }
     text
