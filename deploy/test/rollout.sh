@@ -71,6 +71,10 @@ check_node_down() {
     eventually rollout_says 'all nodes are updated and ready'
     has_tags third third third
     deleted 2
+
+    # Helm reuses only the values of a successful upgrade. Repeating this one replaces no pod.
+    change --set image.tag=third
+    deleted
 }
 
 check_backup_reader() {
