@@ -49,9 +49,9 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The number of mutations that reached any node, including retries.
+    /// The number of mutations that reached any node after `from`, including retries.
     pub(crate) fn requests_since(&self, from: Millis) -> usize {
-        self.attempts.values().flat_map(|attempts| &attempts.received).filter(|at| **at >= from).count()
+        self.attempts.values().flat_map(|attempts| &attempts.received).filter(|at| **at > from).count()
     }
 }
 

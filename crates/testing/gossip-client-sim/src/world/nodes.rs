@@ -169,7 +169,15 @@ pub(crate) fn is_ready(node: usize) -> bool {
 /// The ready leader with the highest term.
 pub(crate) fn leader() -> Option<usize> {
     let leads = |node: &usize| is_ready(*node) && with(*node, |node| node.gauge("gossip_raft_is_leader") == 1.0);
-    all().filter(leads).max_by_key(|node| with(*node, |node| node.gauge("gossip_raft_term") as u64))
+    all().filter(leads).max_by_key(|node| term(*node))
+}
+
+pub(crate) fn highest_term() -> u64 {
+    all().map(term).max().unwrap_or(0)
+}
+
+fn term(node: usize) -> u64 {
+    with(node, |node| node.gauge("gossip_raft_term") as u64)
 }
 
 /// Ends a node's process at once.
@@ -290,10 +298,12 @@ impl Machine for CurrentMachine {
     }
 
     fn record_request(&self, command: &Command) {
+        tracing::debug!(target: "gossip_requests", op_id = %command.op_id, "receives {:?}", command.op);
         log::record_request(command);
     }
 
     fn record_error(&self, op_id: &str, error: &Status) {
+        tracing::debug!(target: "gossip_requests", %op_id, "responds with an error: {}", error.message());
         log::record_error(op_id, error);
     }
 
