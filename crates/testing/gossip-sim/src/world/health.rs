@@ -1,6 +1,6 @@
 //! Tracks since when a majority of the nodes has been healthy and connected, which is the condition of A1 to A4.
 //!
-//! This depends only on the injected faults, never on what a node reports.
+//! This depends only on the injected faults, and on whether a new node knows that it votes.
 //! A link that loses single messages counts as connected.
 
 use super::World;
@@ -80,7 +80,9 @@ impl World {
             let is_same =
                 std::mem::replace(&mut self.health.generations[place], machine.generation) == machine.generation;
             let is_healthy = is_same && machine.is_up() && machine.disk.is_healthy() && !self.needs_replacement(place);
-            faults.healthy |= Nodes::from(is_healthy) << place;
+            let is_founder = machine.id as usize <= self.machines.len();
+            let can_vote = is_founder || !self.is_learner(place);
+            faults.healthy |= Nodes::from(is_healthy && can_vote) << place;
         }
         // A leader whose clock is beyond the margin does not have the default timeouts, and any node may be the leader.
         if self.machines.iter().any(|machine| machine.clock.is_wild()) {

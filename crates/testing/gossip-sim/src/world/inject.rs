@@ -31,6 +31,10 @@ impl World {
             if matches!(planned.action, Action::Rate(..)) {
                 self.record_fault(&planned, place);
             }
+            if let Some(place) = place.filter(|place| self.machines[*place].process.is_none()) {
+                let node = place + 1;
+                self.trace.line(now, || format!("n{node} is down, so #{number} {planned} gets no scheduled end"));
+            }
             return;
         }
 

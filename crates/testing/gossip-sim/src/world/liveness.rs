@@ -86,7 +86,7 @@ impl World {
         place
     }
 
-    fn is_learner(&self, place: usize) -> bool {
+    pub(super) fn is_learner(&self, place: usize) -> bool {
         self.machines[place].process.as_ref().is_some_and(|process| process.group.status().role == Role::Learner)
     }
 

@@ -39,6 +39,12 @@ fn regression_seeds_pass() {
     }
 }
 
+/// In this seed two of five nodes are down, and a crash made the others forget that a promotion was committed.
+#[test]
+fn a_new_node_counts_towards_the_majority_only_once_it_knows_that_it_votes() {
+    assert_eq!(play(1_022_961_912, AllFaults, Planted::NONE).violation, None);
+}
+
 /// In this seed the leader's clock runs 60 % fast, so the holders' lease intervals may overlap.
 #[test]
 fn clock_skew_of_a_stopped_node_is_recorded_in_the_history() {
