@@ -5,7 +5,6 @@
    [gossip-rs.db :as gdb]
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.membership :as membership]
-   [gossip-rs.nemesis.step :as step]
    [jepsen.control :as c]
    [jepsen.db :as db]))
 
