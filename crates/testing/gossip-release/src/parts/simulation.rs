@@ -65,14 +65,31 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
 
     let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
-    record.add(Row {
+    let row = Row {
         command: format!("make sim-client ARGS='{}'", options.join(" ")),
         folder: Some(record.settings.out.join(plan::CLIENT_SIMULATION)),
         seed,
         seconds: Some(started.elapsed().as_secs()),
         ..Row::new(Part::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)
-    })?;
+    };
+    record.add(with_failed_seed(row, &record.settings.out.join(LOG)))?;
     keep_after_failure(CLIENT_PROGRAM, exit, &record.settings.out)
+}
+
+/// If the log has a seed that did not pass, gives the row its finding, and the command that replays only that seed.
+fn with_failed_seed(row: Row, log: &Path) -> Row {
+    let log = fs::read_to_string(log).unwrap_or_default();
+    let failure = ["VIOLATION ", "UNKNOWN "].into_iter().find_map(|prefix| {
+        let mut lines = log.lines();
+        let finding = lines.find_map(|line| line.strip_prefix(prefix))?;
+        let command = lines.find(|line| line.contains(" replay --seed "))?;
+        Some((finding, command.trim()))
+    });
+
+    match failure {
+        Some((finding, command)) if row.is_problem() => Row { note: finding.into(), command: command.into(), ..row },
+        _ => row,
+    }
 }
 
 /// Copies the program of a failed sweep into the results, so that a replay needs no build.
@@ -101,7 +118,9 @@ fn run_level(record: &mut Record<'_>, level: &str) -> Result<()> {
 
     merge_coverage(&mut jobs);
     for Job { exit, log, levels } in jobs {
-        record.add_result(Part::Simulation, exit, &log, levels.map(|levels| levels.into_iter().map(row).collect()))?;
+        let to_row = |level| with_failed_seed(row(level), &settings.out.join(&log));
+        let rows = levels.map(|levels| levels.into_iter().map(to_row).collect());
+        record.add_result(Part::Simulation, exit, &log, rows)?;
         keep_after_failure(PROGRAM, exit, &settings.out)?;
     }
     all_started

@@ -95,3 +95,16 @@ fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
         checkout.expect(code, "out/gossip-client-sim");
     }
 }
+
+#[test]
+fn the_row_of_a_failed_sweep_replays_its_first_violation() {
+    let checkout = Checkout::new();
+    let findings = r"printf '%s\n  sim replay --seed %s\n' 'UNKNOWN slow' 4 'VIOLATION S1' 5 'VIOLATION S2' 6; exit 1";
+    shorten(&checkout, "${@/--any-coverage}", findings);
+    checkout.script("target/client-sim/release/gossip-client-sim", findings);
+
+    checkout.expect(1, "tools/nightly simulation");
+    for sweep in ["level 3", "sim-client"] {
+        checkout.assert_row(&format!("simulation|{sweep}|*|INVALID|*|S1|sim replay --seed 5"));
+    }
+}
