@@ -58,5 +58,5 @@ jobs:
         with:
           name: nightly
           retention-days: 14
-          path: target/upload
+          path: target/results.tar.gz
           if-no-files-found: error

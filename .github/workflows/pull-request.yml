@@ -31,12 +31,14 @@ jobs:
       - run: make test-all ARGS='--strict --install'
       - run: tools/ci manual-feature
       - run: tools/ci jepsen-planted-bug
+      - if: failure()
+        run: tools/ci pack jepsen/gossip-rs/store target/test-store
       - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: store-jepsen
           retention-days: 7
-          path: jepsen/gossip-rs/store
+          path: target/results.tar.gz
 
   # Everything that uses the release build.
   faults:
@@ -57,11 +59,11 @@ jobs:
       - run: make verify ARGS='--workload full-lifecycle --nemesis combined --test-seed ${{ github.run_number }}'
       # One run of each kind: no messages between nodes, broadcast, and Raft. A night runs all of them.
       - run: make maelstrom ARGS='echo unique-ids broadcast g-counter lin-kv kafka'
+      - if: failure()
+        run: tools/ci pack store target/release/gossip-sim
       - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: store
           retention-days: 7
-          path: |
-            store
-            target/release/gossip-sim
+          path: target/results.tar.gz

@@ -58,6 +58,8 @@ jobs:
           name: packages-x86_64
           path: target/packages
       - run: tools/ci signoff "$GITHUB_REF_NAME"
+      - if: always()
+        run: tools/ci pack target/signoff
       - name: Keep the results
         if: always()
         uses: actions/upload-artifact@v7
@@ -66,7 +68,8 @@ jobs:
           retention-days: 30
           path: |
             signoff-*.md
-            target/signoff
+            target/signoff/*/signoff.json
+            target/results.tar.gz
           if-no-files-found: error
 
   publish:

@@ -119,5 +119,5 @@ jobs:
         with:
           name: weekly-${{ matrix.name }}
           retention-days: 14
-          path: target/upload
+          path: target/results.tar.gz
           if-no-files-found: error

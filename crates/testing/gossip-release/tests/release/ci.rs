@@ -54,7 +54,8 @@ fn a_failed_run_comes_first_in_the_summary_and_only_its_folder_is_uploaded() {
     assert_line(&start, "  - folder: `out/jepsen/lock-none-3-30`");
     assert_line(&start, "  - repeat it: `jepsen/gossip-rs/bin/run test --workload lock --nemesis none *`");
 
-    let uploaded = checkout.expect(0, "tools/ci artifact && ls target/upload/jepsen");
+    let uploaded =
+        checkout.expect(0, "tools/ci artifact && rm -r out && tar -xf target/results.tar.gz && ls out/jepsen");
     assert_eq!(uploaded, "lock-combined-5-30.log\nlock-none-3-30\nlock-none-3-30.log\n");
 }
 
