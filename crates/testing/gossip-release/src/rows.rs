@@ -1,5 +1,6 @@
 //! The results table: `rows.tsv`, and the Markdown tables generated from it.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -238,7 +239,10 @@ pub(crate) fn list(title: &str, lines: &[String]) -> String {
 
 /// The lists of the rows that did not pass, and of those that passed only after several attempts.
 pub(crate) fn problems(rows: &[Row], describe: impl Fn(&Row) -> String) -> String {
-    let not_valid: Vec<String> = rows.iter().filter(|row| row.is_problem()).map(describe).collect();
+    let mut worst_first: Vec<&Row> = rows.iter().filter(|row| row.is_problem()).collect();
+    worst_first.sort_by_key(|row| Reverse(row.verdict.status()));
+    let not_valid: Vec<String> = worst_first.into_iter().map(describe).collect();
+
     let passed = rows.iter().filter(|row| !row.is_problem());
     let repeated: Vec<String> = passed.filter(|row| row.repeats() > 0).map(Row::describe).collect();
     list("Not valid", &not_valid) + &list("Repeated", &repeated)

@@ -208,7 +208,12 @@ impl<'a> Record<'a> {
     pub(crate) fn summary(&self) -> String {
         let result = Verdict::Test(self.status()).word();
         let seed = &self.settings.master_seed;
-        let heading = format!("# Nightly, master seed {seed}\n\nResult: **{result}**\n");
+        let commit = self.facts.get(environment::COMMIT).unwrap_or("unknown");
+        let mut heading = format!("# Nightly, master seed {seed}\n\nResult: **{result}**\n(commit {commit})\n");
+        if !self.finished {
+            heading += "\nThe tests are still running, or were killed.\n";
+        }
+
         let problems = rows::problems(&self.rows, |row| row.describe_with_next_step(&self.settings.out));
         let skipped = self.rows.iter().filter(|row| row.verdict == Verdict::Skipped);
         let skipped: Vec<String> = skipped.map(Row::describe).collect();

@@ -65,6 +65,10 @@ fn a_resumed_sign_off_repeats_only_the_unfinished_levels() {
     let interrupt_second = "echo $3 >>levels; [[ $(wc -l <levels) != 2 ]] || kill -KILL $PPID";
     shorten(&checkout, "\"$@\" --unjudged", interrupt_second);
     checkout.expect(137, "tools/signoff 1 simulation; exit $?");
+    assert_line(
+        &checkout.expect(0, "cat target/signoff/1/*/summary.md"),
+        "The tests are still running, or were killed.",
+    );
     checkout.expect(2, "tools/signoff 1 simulation");
     assert_eq!(checkout.read("levels"), "1\n2\n2\n3\n");
     assert_eq!(checkout.rows_in("target/signoff/1").len(), 4);
@@ -93,6 +97,7 @@ fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
         checkout
             .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 150'"));
         checkout.expect(code, "out/gossip-client-sim");
+        assert_line(&checkout.expect(0, "grep -m 1 ^- out/summary.md"), &format!("- {verdict}: *"));
     }
 }
 
