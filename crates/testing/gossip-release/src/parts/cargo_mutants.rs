@@ -77,11 +77,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
         for name in names.lines() {
             let (verdict, note) = verdict(outcome, name, &mut history);
             outcomes.push(outcome);
-            rows.push(Row {
-                seed: seed.clone(),
-                command: format!("NIGHTLY_SEED={seed} make nightly ARGS={PROGRAM}"),
-                ..Row::new(Part::CargoMutants, name, verdict, note)
-            });
+            rows.push(Row { seed: seed.clone(), ..Row::new(Part::CargoMutants, name, verdict, note) });
         }
     }
 
@@ -108,8 +104,8 @@ fn verdict(outcome: Outcome, name: &str, history: &mut History) -> (Verdict, &'s
         Outcome::Timeout => (pass, "a test timed out"),
         Outcome::Unviable => (pass, "it does not compile"),
         Outcome::Missed => match history.add(name, false) {
-            Some(true) => (Verdict::Mutant(Validity::False), "a test caught it on an earlier night"),
-            Some(false) => (Verdict::Survived, "it also survived on an earlier night"),
+            Some(true) => (Verdict::Mutant(Validity::False), "a test caught it in an earlier run"),
+            Some(false) => (Verdict::Survived, "it also survived in an earlier run"),
             None => {
                 (Verdict::Survived, "new survivor: add a test, or exclude it with a reason in tools/cargo-mutants.toml")
             }

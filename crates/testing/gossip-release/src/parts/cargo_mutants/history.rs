@@ -1,4 +1,4 @@
-//! Remembers from one night to the next which mutations were caught.
+//! Remembers from one run to the next which mutations were caught.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
