@@ -87,6 +87,17 @@ fn every_step_is_listed_even_without_history_or_a_build() {
 }
 
 #[test]
+fn the_clojure_tests_that_the_suite_leaves_out_are_a_skipped_step() {
+    let checkout = with_real_script();
+    checkout.write("jepsen/gossip-rs/bin/test", include_str!("../../../../../jepsen/gossip-rs/bin/test"));
+    checkout.expect(0, "rm target/debug/gossip-verify");
+
+    let output = checkout.expect(1, "tools/test --rest");
+    assert_line(&output, "passed * Clojure tests");
+    assert_line(&output, "skipped * Clojure tests that need Jepsen (gossip-verify is not built*)");
+}
+
+#[test]
 fn the_two_parts_together_are_all_steps_and_share_only_the_build() {
     let checkout = with_real_script();
     let [quick, rest, all, strict] = ["", "--rest", "--all", "--strict"].map(|option| {
