@@ -96,6 +96,12 @@ impl Run {
         self.nemesis == Nemesis::Upgrade.name()
     }
 
+    /// Whether the run must show that the leader stays (A5). A large write takes the leader tens of milliseconds of CPU
+    /// time, and beside other runs that can last longer than the election timeout.
+    pub(crate) fn needs_idle_machine(&self) -> bool {
+        self.nemesis == Nemesis::NarrowLinks.name()
+    }
+
     /// The options of this run. `root` is the path to the checkout from the part's working directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
         let Run { workload, nemesis, nodes, seconds, tls, long_faults, holds_level, shipped_settings, concurrency } =

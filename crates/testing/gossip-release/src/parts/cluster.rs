@@ -27,7 +27,7 @@ pub(super) fn run_plan<W: Send>(
 
     let steps = runs.into_iter().map(|run| (format!("{}-{}", part.name(), run.key().join("-")), run)).collect();
     let length = |run: &Run| run.seconds;
-    record.steps_on(workers, steps, length, |worker, run| {
+    record.steps_on(workers, steps, length, Run::needs_idle_machine, |worker, run| {
         let started = Instant::now();
         let row = match &built {
             Err(error) if run.is_upgrade() => Row::unknown(part, &run.workload, format!("{error:#}")),

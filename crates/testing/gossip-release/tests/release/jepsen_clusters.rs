@@ -49,6 +49,33 @@ fn concurrent_runs_keep_their_own_verdicts_logs_and_folders() {
 }
 
 #[test]
+fn a_run_on_narrow_links_has_the_machine_to_itself() {
+    let checkout = checkout();
+    // Each run lists the runs that are active in its middle.
+    let script = r"
+        mkdir -p active; touch active/$workload.$nemesis
+        sleep 0.5; echo $(ls active) >>overlaps; sleep 0.2
+        rm active/$workload.$nemesis";
+    checkout.write("answers/default/0", &format!("{script}; {}", pass()));
+
+    let runs = "--workload crash-recovery,lock --nemesis narrow-links,none jepsen";
+    checkout.expect(0, &format!("JEPSEN_CLUSTERS=4 tools/nightly {runs}"));
+
+    let overlaps = checkout.read("overlaps");
+    let mut narrow: Vec<&str> = overlaps.lines().filter(|active| active.contains("narrow-links")).collect();
+    narrow.sort();
+    assert_eq!(narrow, ["crash-recovery.narrow-links", "lock.narrow-links"]);
+}
+
+#[test]
+fn fail_fast_also_leaves_out_the_runs_that_come_last() {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.none.", &[violation(&["S1"])]);
+    checkout.expect(1, "tools/nightly --fail-fast --workload crash-recovery --nemesis narrow-links,none jepsen");
+    assert_eq!(calls(&checkout, "narrow-links"), 0);
+}
+
+#[test]
 fn a_jvm_is_replaced_after_a_run_without_a_verdict() {
     let checkout = checkout();
     prepare(&checkout, "crash-recovery.none.", &[violation(&["S1"])]);
