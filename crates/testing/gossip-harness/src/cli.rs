@@ -4,6 +4,7 @@ mod catalog;
 mod disk;
 mod jepsen;
 mod jepsen_options;
+mod machine;
 mod many;
 pub mod options;
 mod repeat;

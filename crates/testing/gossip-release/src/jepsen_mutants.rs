@@ -193,7 +193,8 @@ impl Searcher {
             }
             _ => unproven(bug, NO_USEFUL_SEED.into()),
         };
-        pool::run(&mut clusters, self.bugs.clone(), search, |search| self.record(&mut searches, search))?;
+        let record = |search| self.record(&mut searches, search);
+        pool::run_some_alone(&mut clusters, self.bugs.clone(), runs_alone, search, record)?;
         Ok(searches)
     }
 
@@ -201,12 +202,13 @@ impl Searcher {
     fn run_controls(&self, clusters: &mut [Runner], searches: &mut Searches) -> Result<HashMap<ControlKey, Validity>> {
         let mut keys = HashSet::new();
         let first_of_each_key =
-            self.bugs.iter().filter(|bug| self.has_seeds(bug) && keys.insert(self.control_key(bug)));
+            self.bugs.iter().copied().filter(|bug| self.has_seeds(bug) && keys.insert(self.control_key(bug)));
 
         let mut controls = HashMap::new();
-        pool::run(
+        pool::run_some_alone(
             clusters,
             first_of_each_key.collect(),
+            runs_alone,
             |runner, bug| (self.control_key(bug), self.control(runner, bug)),
             |(key, control)| {
                 controls.insert(key, control.verdict);
@@ -338,6 +340,11 @@ impl Searcher {
             Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }
         })
     }
+}
+
+/// Otherwise an election that another run caused could count as catching the bug.
+fn runs_alone(bug: &&Planted) -> bool {
+    bug.nemesis.requires_stable_leader()
 }
 
 /// One run of a search.

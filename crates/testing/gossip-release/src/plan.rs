@@ -96,10 +96,8 @@ impl Run {
         self.nemesis == Nemesis::Upgrade.name()
     }
 
-    /// Whether the run must show that the leader stays (A5). A large write takes the leader tens of milliseconds of CPU
-    /// time, and beside other runs that can last longer than the election timeout.
     pub(crate) fn needs_idle_machine(&self) -> bool {
-        self.nemesis == Nemesis::NarrowLinks.name()
+        Nemesis::named(&self.nemesis).is_some_and(Nemesis::requires_stable_leader)
     }
 
     /// The options of this run. `root` is the path to the checkout from the part's working directory.
@@ -145,8 +143,7 @@ pub(crate) fn suite(part: Part) -> Result<Suite> {
     if part == Part::Jepsen { Suite::jepsen() } else { Ok(Suite::local()) }
 }
 
-/// The selected runs of the part `local` or `jepsen`, in the order in which they start. A selection never
-/// changes a run.
+/// The selected runs of the part `local` or `jepsen`, in order of priority. A selection never changes a run.
 pub(crate) fn runs(part: Part, settings: &Settings) -> Result<Vec<Run>> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
     let mut runs = Vec::from(feature_runs(*time_limit));

@@ -40,6 +40,26 @@ pub(crate) fn run<W: Send, T: Send, R>(
     queue.into_inner().unwrap_or_else(PoisonError::into_inner).error.map_or(Ok(()), Err)
 }
 
+/// Like [`run`], but the items that `runs_alone` selects come last, one at a time.
+pub(crate) fn run_some_alone<W: Send, T: Send, R>(
+    workers: &mut [W],
+    items: Vec<T>,
+    runs_alone: impl Fn(&T) -> bool,
+    work: impl Fn(&mut W, T) -> R + Sync,
+    mut finish: impl FnMut(R) -> Result<Next> + Send,
+) -> Result<()> {
+    let (mut alone, concurrent): (Vec<T>, Vec<T>) = items.into_iter().partition(runs_alone);
+
+    run(workers, concurrent, &work, |result| {
+        let next = finish(result)?;
+        if matches!(next, Next::Stop) {
+            alone.clear();
+        }
+        Ok(next)
+    })?;
+    run(&mut workers[..1], alone, work, finish)
+}
+
 /// The state that the threads share.
 struct Queue<T, F> {
     items: std::vec::IntoIter<T>,

@@ -14,6 +14,7 @@ use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
+use super::machine::Machine;
 use super::options::{self, CommonArgs, Spec};
 use super::signals::stop_signal;
 use super::{one, refuse};
@@ -169,16 +170,19 @@ pub(super) async fn all(args: &AllArgs) -> anyhow::Result<u8> {
 /// Updates the summary after each run, so that an interrupted command keeps its results.
 async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, summary: &Summary) -> Rows {
     let permits = Arc::new(Semaphore::new(jobs));
+    let machine = Machine::default();
     let total = specs.len();
     let mut tasks = JoinSet::new();
     let mut planned = HashMap::new();
 
     for (number, spec) in specs.into_iter().enumerate() {
         let permits = Arc::clone(&permits);
+        let machine = machine.clone();
         let stop = stop.clone();
         let executed = spec.clone();
         let task = tasks.spawn(async move {
             let _permit = permits.acquire().await;
+            let _reservation = machine.reserve(executed.nemesis).await;
             let begun = Instant::now();
             let end = if *stop.borrow() {
                 Err("interrupted before it began".into())
@@ -310,10 +314,14 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     let stop = stop_signal()?;
     stdout::line("| mutant | workload | nemesis | caught by | seed | seconds |\n|---|---|---|---|---|---|");
     let mut worst = Validity::True;
+    let machine = Machine::default();
     let start = |bug: &'static Planted| {
-        let (args, stop) = (args.clone(), stop.clone());
-        let begun = Instant::now();
+        let args = args.clone();
+        let machine = machine.clone();
+        let stop = stop.clone();
         tokio::spawn(async move {
+            let _reservation = machine.reserve(bug.nemesis).await;
+            let begun = Instant::now();
             let mut unknown_runs = Vec::new();
             let found = search(bug, &args, &stop, &mut unknown_runs).await;
             (bug, found, unknown_runs, begun.elapsed().as_secs_f64())

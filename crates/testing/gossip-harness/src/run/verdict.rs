@@ -194,8 +194,7 @@ impl Criteria<'_> {
             options.required.retain(|id| ![S1, S2, S3, S4, S7, S8].contains(id));
         }
         options.required.extend(self.conditions.scanned.then_some(Invariant::S9));
-        // Beside other faults, the cluster may never settle.
-        options.required.extend((self.nemesis == Nemesis::NarrowLinks).then_some(Invariant::A5));
+        options.required.extend(self.nemesis.requires_stable_leader().then_some(Invariant::A5));
 
         if self.conditions.rules < 2 {
             let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");

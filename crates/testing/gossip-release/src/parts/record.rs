@@ -135,31 +135,19 @@ impl<'a> Record<'a> {
         run: impl Fn(&mut W, T) -> Row + Sync,
     ) -> Result<()> {
         let mut progress = self.remove_finished(&mut steps, length);
-        let (alone, concurrent): (Vec<_>, Vec<_>) = steps.into_iter().partition(|(_, step)| runs_alone(step));
-
-        for (steps, worker_count) in [(concurrent, workers.len()), (alone, 1)] {
-            let work = |worker: &mut W, (name, step)| (name, run(worker, step));
-            let finish = |(name, row): (String, Row)| self.finish_step(&name, row, &mut progress);
-            pool::run(&mut workers[..worker_count], steps, work, finish)?;
-            if self.stop_reason().is_some() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Stores and prints the row of a step.
-    fn finish_step(&mut self, name: &str, row: Row, progress: &mut Progress) -> Result<Next> {
-        let [what, nemesis, nodes, seed, verdict, seconds, ..] = row.cells();
-        let note = row.full_note();
-        self.add(row)?;
-        self.end_step(name)?;
-
-        stdout::line(format_args!(
-            "{verdict:8} {what:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {note}"
-        ));
-        progress.advance(name);
-        Ok(if self.stop_reason().is_some() { Next::Stop } else { Next::Continue })
+        let finish = |(name, row): (String, Row)| {
+            let [what, nemesis, nodes, seed, verdict, seconds, ..] = row.cells();
+            let note = row.full_note();
+            self.add(row)?;
+            self.end_step(&name)?;
+            stdout::line(format_args!(
+                "{verdict:8} {what:22} {nemesis:24} {nodes} nodes  seed {seed:10} {seconds:>4} s  {note}"
+            ));
+            progress.advance(&name);
+            Ok(if self.stop_reason().is_some() { Next::Stop } else { Next::Continue })
+        };
+        let work = |worker: &mut W, (name, step)| (name, run(worker, step));
+        pool::run_some_alone(workers, steps, |(_, step)| runs_alone(step), work, finish)
     }
 
     fn remove_finished<T>(&self, steps: &mut Vec<(String, T)>, length: fn(&T) -> u64) -> Progress {

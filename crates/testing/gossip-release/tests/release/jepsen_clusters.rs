@@ -76,6 +76,13 @@ fn fail_fast_also_leaves_out_the_runs_that_come_last() {
 }
 
 #[test]
+fn a_violation_in_a_run_that_comes_last_fails_the_night() {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.narrow-links.", &[violation(&["A5"])]);
+    checkout.expect(1, "tools/nightly --workload crash-recovery --nemesis narrow-links,none jepsen");
+}
+
+#[test]
 fn a_jvm_is_replaced_after_a_run_without_a_verdict() {
     let checkout = checkout();
     prepare(&checkout, "crash-recovery.none.", &[violation(&["S1"])]);

@@ -281,6 +281,14 @@ impl Nemesis {
         self.min_nodes().max(3)
     }
 
+    /// Whether a run must show that the leader stays (A5). Beside other faults, the cluster may never settle.
+    ///
+    /// Such a run needs the machine to itself. A large write takes the leader tens of milliseconds of CPU time, and
+    /// beside other runs that can last longer than the election timeout.
+    pub fn requires_stable_leader(self) -> bool {
+        self == Nemesis::NarrowLinks
+    }
+
     /// Whether monotonic rates stay within the drift margin,
     /// so that two holders must never rely on their leases at once.
     pub fn rates_are_sane(self) -> bool {
