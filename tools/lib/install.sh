@@ -47,7 +47,7 @@ python_tools() {
 }
 
 # Loading the libraries as plugins checks that pytest's own interpreter has them.
-has_python_tools() { have ruff && have mypy && pytest -p cloudpickle -p numpy --help >/dev/null 2>&1; }
+has_python_tools() { have ruff && have mypy && pytest --noconftest -p cloudpickle -p numpy --help >/dev/null 2>&1; }
 
 # provide TOOL: succeeds if the tool is there, or could be installed.
 provide() {
