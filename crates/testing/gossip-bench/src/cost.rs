@@ -81,7 +81,7 @@ fn rise(current: [f64; 6], released: [f64; 6]) -> Option<Rise> {
 async fn measure(program: Option<&Path>, profiles: Option<&Path>) -> Result<[f64; 6]> {
     let temporary = tempfile::tempdir()?;
     let folder = profiles.unwrap_or(temporary.path());
-    let clock = temporary.path().join("clock");
+    let clock = temporary.path().join(valgrind::CLOCK_FILE);
     let setup = Setup {
         program: program.map(Path::to_owned),
         wrapper: valgrind::command(folder)?,

@@ -45,8 +45,10 @@ fn row(Cost { name, value, last_release }: Cost) -> Row {
     } else {
         Row::new(Part::Cost, &name, Verdict::Test(Validity::True), "")
     };
+
+    let rounded = |count: f64| (count * 100.0).round() / 100.0;
     Row {
-        checks: format!("{} {value}, last-release {last_release}", counts::COST),
+        checks: format!("{} {}, last-release {}", counts::COST, rounded(value), rounded(last_release)),
         command: format!("{PROGRAM} {}", OPTIONS.join(" ")),
         ..row
     }
