@@ -79,9 +79,15 @@ async fn a_node_that_lost_data_starts_only_to_wait_for_its_replacement() {
     cluster.nodes[0].start();
     cluster.ready().await;
     until("n2 to meet the newer n1", async || fs::read(&starts).unwrap() != before).await;
-    cluster.nodes[0].kill();
+
+    // n2 must not be the leader. A leader's heartbeat could arrive before its rejection, and gives another exit code.
+    for node in &mut cluster.nodes {
+        node.kill();
+    }
+    cluster.nodes[1].start();
+    until("n2 to restart", async || cluster.at(1).status().await.is_ok()).await;
+
     // The node loads this folder without an error. Only n2 is certain to know that it is outdated.
-    cluster.nodes[2].kill();
     assert_eq!(start(&outdated, &addresses, &[]).await, Start::Failed(2));
 
     let empty = cluster.folder.path().join("empty");
