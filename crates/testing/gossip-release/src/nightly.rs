@@ -61,7 +61,8 @@ pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<V
     run_parts(&parts, &mut record)?;
 
     record.finish(previous.as_ref())?;
-    stdout::text(format_args!("\n{}", record.summary()));
+    // In a terminal, the beginning of the summary has scrolled away.
+    stdout::text(format_args!("\n{}{}", record.summary(), record.problems()));
     Ok(record.status())
 }
 

@@ -1,17 +1,30 @@
 //! What to run and for how long: the command line and the environment variables of `tools/nightly`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use gossip_harness::rng::fresh_seed;
 use gossip_harness::schedule::Nemesis;
+use gossip_harness::spec::quoted;
 
 use crate::checkout::Checkout;
 use crate::suite::Suite;
 
 /// The number of consecutive nights that share the runs of a sign-off.
 pub(crate) const ROTATION_NIGHTS: u64 = 7;
+
+/// The variables that determine what a part tests, apart from the master seed.
+const PLAN_VARIABLES: [&str; 8] = [
+    "NIGHTLY_ARCHIVE",
+    "NIGHTLY_TIME_LIMIT",
+    "NIGHTLY_LONG_LIMIT",
+    "NIGHTLY_ENDURANCE_LIMIT",
+    "NIGHTLY_SIM_SECONDS",
+    "NIGHTLY_SOAK_SECONDS",
+    "NIGHTLY_FUZZ_SECONDS",
+    "NIGHTLY_MUTATIONS",
+];
 
 /// An argument, an environment variable or a folder that cannot be used. The exit code is 254.
 #[derive(Debug, thiserror::Error)]
@@ -134,6 +147,23 @@ impl Selection {
     /// Whether the plan has every pair. A pair that is named in full runs even if the master seed does not select it.
     pub(crate) fn has_all_pairs(&self) -> bool {
         self.full_matrix || (!self.workload.is_empty() && !self.nemesis.is_empty())
+    }
+
+    /// The arguments that select the same runs of one part.
+    fn arguments(&self, part: Part) -> String {
+        let mut words = vec![part.name().to_owned()];
+        for (option, names) in [("--workload", &self.workload), ("--nemesis", &self.nemesis)] {
+            if !names.is_empty() {
+                words.push(format!("{option} {}", names.join(",")));
+            }
+        }
+        if self.full_matrix {
+            words.push("--full-matrix".into());
+        }
+        if self.slice.count > 1 {
+            words.push(format!("--part {}/{}", self.slice.number, self.slice.count));
+        }
+        words.join(" ")
     }
 }
 
@@ -277,7 +307,11 @@ impl Settings {
             // A finished sign-off does not run again, so each repeat needs a new version.
             Purpose::Signoff => "signoff VERSION=repeat-$(date +%s)",
         };
-        format!("NIGHTLY_SEED={} make {target} ARGS={}", self.master_seed, part.name())
+
+        let assignment = |name| Some(format!("{name}={} ", quoted(Path::new(&std::env::var_os(name)?))));
+        let variables: String = PLAN_VARIABLES.into_iter().filter_map(assignment).collect();
+        let arguments = quoted(Path::new(&self.selection.arguments(part)));
+        format!("{variables}NIGHTLY_SEED={} make {target} ARGS={arguments}", self.master_seed)
     }
 }
 

@@ -217,11 +217,15 @@ impl<'a> Record<'a> {
             heading += "\nThe tests are still running, or were killed.\n";
         }
 
-        let problems = rows::problems(&self.rows, |row| row.describe_with_next_step(&self.settings.out));
         let skipped = self.rows.iter().filter(|row| row.verdict == Verdict::Skipped);
         let skipped: Vec<String> = skipped.map(Row::describe).collect();
 
-        heading + &problems + &rows::list("Skipped", &skipped) + &self.comparison + &rows::sections(&self.rows)
+        heading + &self.problems() + &rows::list("Skipped", &skipped) + &self.comparison + &rows::sections(&self.rows)
+    }
+
+    /// The runs that did not pass at once, each with its next step.
+    pub(crate) fn problems(&self) -> String {
+        rows::problems(&self.rows, |row| row.describe_with_next_step(&self.settings.out))
     }
 
     /// A line for each folder that has only runs that passed. `tools/ci artifact` leaves those out.

@@ -60,6 +60,21 @@ fn a_sweep_that_ran_nothing_is_unknown() {
 }
 
 #[test]
+fn the_output_ends_with_a_command_that_repeats_the_same_plan() {
+    let checkout = Checkout::new();
+    checkout.script("target/release/gossip-sim", "echo '{\"levels\": []}' >$SIM_RESULT_FILE");
+    let options = "simulation --workload lock,rebalance --full-matrix --part 1/2";
+    let output = checkout.expect(2, &format!("NIGHTLY_ARCHIVE= NIGHTLY_SIM_SECONDS=9 tools/nightly {options}"));
+
+    let command = format!("NIGHTLY_ARCHIVE='' NIGHTLY_SIM_SECONDS=9 NIGHTLY_SEED=7 make weekly ARGS='{options}'");
+    let (_, end) = output.rsplit_once("## ").unwrap();
+    assert!(end.starts_with("Not valid") && end.contains(&command), "{output}");
+
+    let repeated = checkout.expect(2, &command);
+    assert!(repeated.contains(&format!("repeat it: `{command}`")), "{repeated}");
+}
+
+#[test]
 fn a_resumed_sign_off_repeats_only_the_unfinished_levels() {
     let checkout = Checkout::new();
     let interrupt_second = "echo $3 >>levels; [[ $(wc -l <levels) != 2 ]] || kill -KILL $PPID";
