@@ -15,7 +15,7 @@ use crate::suite::Suite;
 pub(crate) const ROTATION_NIGHTS: u64 = 7;
 
 /// The variables that determine what a part tests, apart from the master seed.
-const PLAN_VARIABLES: [&str; 8] = [
+const PLAN_VARIABLES: [&str; 12] = [
     "NIGHTLY_ARCHIVE",
     "NIGHTLY_TIME_LIMIT",
     "NIGHTLY_LONG_LIMIT",
@@ -24,6 +24,10 @@ const PLAN_VARIABLES: [&str; 8] = [
     "NIGHTLY_SOAK_SECONDS",
     "NIGHTLY_FUZZ_SECONDS",
     "NIGHTLY_MUTATIONS",
+    "JEPSEN_MUTANT_SEED",
+    "JEPSEN_MUTANT_TRIES",
+    "JEPSEN_MUTANT_SECONDS",
+    "FUZZ_OPT_LEVEL",
 ];
 
 /// An argument, an environment variable or a folder that cannot be used. The exit code is 254.

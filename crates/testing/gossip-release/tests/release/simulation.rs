@@ -55,7 +55,7 @@ fn a_sweep_that_ran_nothing_is_unknown() {
     checkout.script("target/release/gossip-sim", "echo '{\"levels\": []}' >$SIM_RESULT_FILE");
     checkout.expect(2, "tools/nightly simulation");
     checkout.assert_row(
-        "simulation|*|unknown|#|-|exit 0, and nothing was run; *|NIGHTLY_SEED=7 make nightly ARGS=simulation",
+        "simulation|*|unknown|#|-|exit 0, and nothing was run; *|* NIGHTLY_SEED=7 make nightly ARGS=simulation",
     );
 }
 
@@ -66,7 +66,8 @@ fn the_output_ends_with_a_command_that_repeats_the_same_plan() {
     let options = "simulation --workload lock,rebalance --full-matrix --part 1/2";
     let output = checkout.expect(2, &format!("NIGHTLY_ARCHIVE= NIGHTLY_SIM_SECONDS=9 tools/nightly {options}"));
 
-    let command = format!("NIGHTLY_ARCHIVE='' NIGHTLY_SIM_SECONDS=9 NIGHTLY_SEED=7 make weekly ARGS='{options}'");
+    let variables = "NIGHTLY_ARCHIVE='' NIGHTLY_SIM_SECONDS=9 JEPSEN_MUTANT_SEED=7 NIGHTLY_SEED=7";
+    let command = format!("{variables} make weekly ARGS='{options}'");
     let (_, end) = output.rsplit_once("## ").unwrap();
     assert!(end.starts_with("Not valid") && end.contains(&command), "{output}");
 
