@@ -19,6 +19,9 @@ use crate::{plan, process};
 const PROGRAM: &str = "cargo-mutants";
 const OPTIONS: [&str; 4] = ["mutants", "--workspace", "--config", "tools/cargo-mutants.toml"];
 const LOG: &str = "cargo-mutants.log";
+/// The sample must fit into a CI job of six hours. On two cores, a survivor takes over 17 minutes, because it runs all
+/// tests, and a mutation that makes a test hang takes three times as long.
+const DEFAULT_SAMPLE_SIZE: u64 = 20;
 /// cargo-mutants 27.1 ignores `--re` and `exclude_re` for these mutations. It would run them all, and none could be
 /// excluded.
 const UNFILTERABLE: &str = ": delete field ";
@@ -51,7 +54,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let list = String::from_utf8_lossy(&list.stdout);
     let (unfilterable, mut sample): (Vec<&str>, Vec<&str>) = list.lines().partition(|name| name.contains(UNFILTERABLE));
     sample.sort_by_cached_key(|name| plan::seed_for(seed, [PROGRAM, name]));
-    sample.truncate(settings::number("NIGHTLY_MUTATIONS", 60)?.try_into()?);
+    sample.truncate(settings::number("NIGHTLY_MUTATIONS", DEFAULT_SAMPLE_SIZE)?.try_into()?);
     ensure!(!sample.is_empty(), "cargo-mutants lists no mutations");
     let mut history = History::read(list.lines())?;
 
