@@ -16,6 +16,7 @@ use crate::world::findings::{Finding, count};
 use crate::world::hosts::WORKERS;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FIRST_PORT, Node};
+use crate::world::outages::during_transfer;
 use crate::world::random::chance;
 use crate::world::stress::{self, Stress};
 use crate::world::time::{Millis, NO_SKEW, NodeClock, is_paused, now, sleep_until, wait_for};
@@ -163,7 +164,7 @@ impl<'a> Nemesis<'a> {
                 skews.iter().for_each(|(target, skew)| NodeClock::with(target.node(), |clock| clock.set_skew(*skew)));
                 // The next leader's clock differs from this one's.
                 let client = self.client.clone();
-                tokio::spawn(async move { client.transfer_leader(None).await });
+                tokio::spawn(async move { during_transfer(client.transfer_leader(None)).await });
             }
             Action::ResetClock => nodes::all().for_each(|node| NodeClock::with(node, |clock| clock.set_skew(NO_SKEW))),
             Action::Shrink(target) | Action::DamageDisk(target, _) => return self.remove(target.node(), action).await,

@@ -101,6 +101,24 @@ fn a_node_that_applies_an_entry_differently_stops_serving() {
     assert!(output.contains("differs from the majority, and has stopped serving"), "{output}");
 }
 
+/// Each clock skew requests a transfer. If the partition cuts off its target, the old leader rejects writes and stays.
+#[test]
+fn a_failed_leadership_transfer_is_no_violation() {
+    let skew_and_partition = |start: u64| {
+        let end = start + 500;
+        format!(
+            r#"{{:at {start} :f :skew :value {{"n1" {{:wall-ms 1000 :rate-ppm 1000000}}}}}}
+               {{:at {start} :f :start-partition :value {{:cut [:isolate [:follower "n1"]] :how :drop}}}}
+               {{:at {end} :f :stop-partition :value nil}}
+               {{:at {end} :f :reset-clock :value nil}}"#
+        )
+    };
+    let steps: String = (4_000..30_000).step_by(5_000).map(skew_and_partition).collect();
+
+    let folder = Folder::with_schedule(&format!("[{steps}]"));
+    folder.run(0, "sweep --seed 1 --seeds 4 --schedule faults.edn");
+}
+
 #[test]
 fn steps_that_cannot_be_played_are_named() {
     let folder = Folder::with_schedule(r#"[{:at 1000 :f :upgrade :value ["n1"]}]"#);
