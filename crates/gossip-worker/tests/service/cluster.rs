@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossip_client::{Consistency, Cursor, OpId};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, RUN, retried, until};
+use crate::kit::{Cluster, RUN, STABLE_LEADER, retried, until};
 
 const LEASE: Duration = Duration::from_secs(60);
 const NOW: Duration = Duration::ZERO;
@@ -17,7 +17,7 @@ async fn cursor_of(cluster: &Cluster, node: usize) -> Option<Vec<u8>> {
 
 #[tokio::test]
 async fn every_node_answers_reads_and_only_the_leader_writes() {
-    let cluster = Cluster::start(3, &[]).await;
+    let cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     cluster.prepare(1).await;
     let leader = cluster.leader().await;
     for node in 0..3 {
@@ -55,7 +55,7 @@ async fn kill_9_of_one_and_of_all_loses_nothing_acknowledged() {
 
 #[tokio::test]
 async fn a_leader_transfers_leadership_on_shutdown() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     cluster.prepare(1).await;
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();
     let leader = cluster.leader().await;
@@ -63,6 +63,8 @@ async fn a_leader_transfers_leadership_on_shutdown() {
     cluster.nodes[leader].signal(Signal::SIGTERM);
     cluster.client.checkpoint(OpId::random(), RUN, &grant.lease, Cursor::at("k")).await.unwrap();
     assert!(cluster.nodes[leader].ended().success(), "{}", cluster.nodes[leader].log());
+    assert!(cluster.nodes[leader].log().contains("no longer the leader: a transfer was requested"));
+
     let other = cluster.leader().await;
     // The term rose by exactly one, so there was no contested election.
     assert_eq!(retried(async || cluster.at(other).status().await).await.unwrap().term, before + 1);
@@ -71,7 +73,7 @@ async fn a_leader_transfers_leadership_on_shutdown() {
 
 #[tokio::test]
 async fn leadership_is_transferred_to_the_named_node() {
-    let cluster = Cluster::start(3, &[]).await;
+    let cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     for target in ["n1", "n2", "n3", "n1"] {
         assert_eq!(cluster.client.transfer_leader(Some(target)).await.unwrap(), target);
         until("the new leader", async || cluster.nodes[cluster.leader().await].name == target).await;

@@ -6,7 +6,7 @@ use gossip_client::{OpId, ShardSpec};
 use nix::sys::signal::Signal;
 use tokio::task::JoinSet;
 
-use crate::kit::{Cluster, RUN, free_addresses, scrape, until};
+use crate::kit::{Cluster, RUN, STABLE_LEADER, free_addresses, scrape, until};
 
 const LEASE: Duration = Duration::from_secs(3_600);
 
@@ -19,7 +19,7 @@ const SLOTS: usize = 4_096;
 async fn a_flood_of_claims_rejects_neither_holders_nor_other_tenants() {
     let clock = tempfile::NamedTempFile::new().unwrap();
     let control = clock.path().display().to_string();
-    let flags = ["--election-timeout-ms", "2000", "--unsafe-testing", "--clock-control", &control];
+    let flags = [STABLE_LEADER, "--unsafe-testing", "--clock-control", &control];
     let metrics = free_addresses(3);
     let own = |name: &str| vec!["--metrics-listen".into(), metrics[name[1..].parse::<usize>().unwrap() - 1].clone()];
     let cluster = Cluster::start_as(3, &flags, None, own).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_client::{Client, Consistency, Cursor, OpId, Options};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, retried, until};
+use crate::kit::{Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, retried, until};
 
 const LEASE: Duration = Duration::from_secs(600);
 const NOW: Duration = Duration::ZERO;
@@ -150,7 +150,7 @@ async fn a_founder_that_lost_its_data_does_not_participate() {
 /// The removal entry may never reach the paused node, because its peers close their links once they have applied it.
 #[tokio::test]
 async fn a_node_removed_while_paused_exits() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     cluster.client.transfer_leader(Some("n1")).await.unwrap();
     cluster.nodes[2].signal(Signal::SIGSTOP);
     cluster.client.remove_node("n3").await.unwrap();

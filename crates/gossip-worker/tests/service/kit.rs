@@ -11,6 +11,9 @@ use tempfile::TempDir;
 
 pub(crate) const RUN: &str = "r";
 
+/// The flag for tests that expect no election. On a busy machine, a sync can outlast the default timeout.
+pub(crate) const STABLE_LEADER: &str = "--election-timeout-ms=2000";
+
 /// The server binary.
 pub(crate) fn program() -> Command {
     gossip_programs::command("gossip-worker")

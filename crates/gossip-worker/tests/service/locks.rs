@@ -6,7 +6,7 @@ use gossip_client::{Client, LOCKS, LeaseOptions, Reason};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{sleep, timeout};
 
-use crate::kit::{Cluster, TEST_TIMEOUT, until};
+use crate::kit::{Cluster, STABLE_LEADER, TEST_TIMEOUT, until};
 
 const NAME: &str = "reports/nightly ä";
 
@@ -22,7 +22,7 @@ const TIME_BETWEEN_WAITERS: Duration = Duration::from_secs(2);
 
 #[tokio::test]
 async fn waiters_get_the_lock_in_order_with_rising_fences_even_after_a_leader_change() {
-    let cluster = Cluster::start(3, &[]).await;
+    let cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     cluster.settled().await;
     let options = LeaseOptions { wait: 2 * TEST_TIMEOUT, ..LeaseOptions::lease(2 * TEST_TIMEOUT) };
     let first = cluster.client.lock_with(NAME, "first", options).await.unwrap();

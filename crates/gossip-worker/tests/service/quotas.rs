@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gossip_client::{Amounts, Client, Consistency, Cursor, Error, Quotas, Reason, ShardSpec};
 
-use crate::kit::{Cluster, RUN, TEST_TIMEOUT, scrape, until};
+use crate::kit::{Cluster, RUN, STABLE_LEADER, TEST_TIMEOUT, scrape, until};
 
 async fn quotas(client: &Client) -> Quotas {
     client.get_quota(Consistency::Linearizable).await.unwrap().value
@@ -25,7 +25,7 @@ async fn a_full_tenant_is_refused_but_its_holders_and_other_tenants_are_served()
     // The majority decides.
     let memory = |name: &str| vec!["--memory-mib".into(), if name != "n2" { "128" } else { "4096" }.into()];
     // An election during a large request would make its refusal indefinite.
-    let flags = ["--snapshot-entries", "100", "--election-timeout-ms", "2000"];
+    let flags = ["--snapshot-entries", "100", STABLE_LEADER];
     let mut cluster = Cluster::start_as(3, &flags, None, memory).await;
     let client = cluster.client_with_long_attempts();
     until("the default quota", async || quotas(&client).await.cluster_quota == Some(8 << 20)).await;

@@ -16,7 +16,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, gossipctl, scrape, until};
+use crate::kit::{Cluster, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, scrape, until};
 use crate::tls::connect;
 use crate::tokens::{CRAWLER, Issuer, client, keys};
 
@@ -224,8 +224,7 @@ async fn a_node_rejects_a_renewal_without_client_auth_and_is_not_ready_while_its
 #[ignore = "slow"]
 async fn a_leader_hands_over_if_its_new_certificate_expires_before_the_one_on_its_links() {
     let certs = Certs::of_three_nodes();
-    let flags = ["--election-timeout-ms", "2000"];
-    let cluster = Cluster::start_as(3, &flags, certs.tls("operator"), |name| certs.flags(name)).await;
+    let cluster = Cluster::start_as(3, &[STABLE_LEADER], certs.tls("operator"), |name| certs.flags(name)).await;
     let leader = cluster.leader().await;
     let name = &cluster.nodes[leader].name;
     certs.custom(name, &format!("gossip:node/{name}"), -60..12, Vec::new());

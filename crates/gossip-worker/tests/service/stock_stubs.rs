@@ -16,7 +16,7 @@ use tonic_reflection::pb::v1alpha::server_reflection_client::ServerReflectionCli
 use tonic_reflection::pb::v1alpha::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1alpha::server_reflection_response::MessageResponse;
 
-use crate::kit::{Cluster, RUN, TEST_TIMEOUT, until};
+use crate::kit::{Cluster, RUN, STABLE_LEADER, TEST_TIMEOUT, until};
 
 async fn connect(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}")).unwrap().timeout(TEST_TIMEOUT).connect().await.unwrap()
@@ -40,7 +40,7 @@ async fn create_through(address: &str, run: &str, op: OpId) -> Result<v1::RunRes
 
 #[tokio::test]
 async fn a_follower_forwards_to_the_leader_on_request() {
-    let cluster = Cluster::start(3, &[]).await;
+    let cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     let leader = cluster.leader().await;
     for node in 0..3 {
         let name = format!("through-{node}");
@@ -67,7 +67,7 @@ async fn a_follower_forwards_to_the_leader_on_request() {
 
 #[tokio::test]
 async fn forwarding_to_a_dead_leader_reports_whether_the_outcome_is_known() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    let mut cluster = Cluster::start(3, &[STABLE_LEADER]).await;
     let leader = cluster.leader().await;
     let follower = cluster.nodes[(leader + 1) % 3].address.clone();
     create_through(&follower, "before", OpId::random()).await.unwrap();
@@ -87,7 +87,7 @@ async fn forwarding_to_a_dead_leader_reports_whether_the_outcome_is_known() {
 
 #[tokio::test]
 async fn with_the_setting_a_follower_forwards_unless_the_client_declines() {
-    let cluster = Cluster::start(3, &["--forward-writes"]).await;
+    let cluster = Cluster::start(3, &[STABLE_LEADER, "--forward-writes"]).await;
     let follower = (cluster.leader().await + 1) % 3;
     let mut stub = RunServiceClient::new(connect(&cluster.nodes[follower].address).await);
     stub.create_run(creation("forwarded", OpId::random())).await.unwrap();

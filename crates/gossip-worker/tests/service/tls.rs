@@ -14,7 +14,9 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, scrape, until};
+use crate::kit::{
+    Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, scrape, until,
+};
 use crate::membership::Load;
 
 /// A client of the same nodes with other certificates.
@@ -48,7 +50,7 @@ async fn with_certificates_all_traffic_uses_tls_and_rejections_name_the_cause() 
         let number: usize = name[1..].parse().unwrap();
         [certs.flags(name), vec!["--metrics-listen".into(), metrics[number - 1].clone()]].concat()
     };
-    let cluster = Cluster::start_as(3, &[], certs.tls("operator"), own).await;
+    let cluster = Cluster::start_as(3, &[STABLE_LEADER], certs.tls("operator"), own).await;
     cluster.prepare(2).await;
     let leader = cluster.leader().await;
     let page = scrape(&metrics[leader]);
