@@ -16,6 +16,9 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
+      - name: Free disk space, because a runner guarantees only 14 GB
+        if: runner.environment == 'github-hosted'
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - uses: actions/checkout@v7
         with:
           # The chart is upgraded from that of the last release.
@@ -43,6 +46,9 @@ jobs:
       # A runner's four processors are two cores.
       JEPSEN_CLUSTERS: "2"
     steps:
+      - name: Free disk space, because a runner guarantees only 14 GB
+        if: runner.environment == 'github-hosted'
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - uses: actions/checkout@v7
         with:
           # The compatibility checks and the upgrade runs need the last release.

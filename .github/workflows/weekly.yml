@@ -72,6 +72,9 @@ jobs:
       # A runner's four processors are two cores.
       JEPSEN_CLUSTERS: "2"
     steps:
+      - name: Free disk space, because a runner guarantees only 14 GB
+        if: runner.environment == 'github-hosted'
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - uses: actions/checkout@v7
         with:
           # The compatibility checks, the upgrade runs and the part cost need the last release.
