@@ -12,7 +12,7 @@ use gossip_sim::run::{Plan, run};
 use gossip_sim::shrink::shrink;
 use gossip_sim::sweep::mixed;
 
-/// A planted bug, its fault level, and the rules that may be the first to catch it.
+/// A planted bug, its fault level, and the rules of which one must catch it.
 type Row = (Mutant, Level, &'static [&'static str]);
 
 use Level::{AllFaults, CommonFaults, NoFaults};
@@ -130,6 +130,9 @@ const BLIND: &[Row] = &[
 const SERIES: u64 = 3;
 /// The number of seeds per series after which a bug counts as missed.
 const BOUND: u64 = 20_000;
+/// The number of failing seeds per series among which one must fail an expected rule. A run reports only its first
+/// violation, and for some bugs that is a side effect in a third of the failing runs.
+const MAX_FAILURES: usize = 8;
 
 /// The rule that catches the bug with this seed. If `blind`, only the history checker's violations count.
 fn caught_by(&(mutant, level, _): &Row, seed: u64, blind: bool) -> Option<&'static str> {
@@ -141,22 +144,28 @@ fn caught_by(&(mutant, level, _): &Row, seed: u64, blind: bool) -> Option<&'stat
     (!blind || matches!(rule, Rule::History(_))).then_some(rule.name())
 }
 
-/// Finds the first failing seed of each series, and returns one of them.
-fn search(row: &Row, blind: bool) -> Result<u64, String> {
+/// Finds the first seed of a series with which an expected rule catches the bug.
+fn search_series(row: &Row, blind: bool, series: u64) -> Result<u64, String> {
     let (mutant, level, rules) = row;
     let name = mutant.name();
-    let mut failing = Vec::new();
-    for series in 1..=SERIES {
-        let start = series * 1_000_000;
-        let found = (start + 1..=start + BOUND).find_map(|seed| Some((seed, caught_by(row, seed, blind)?)));
-        let (seed, rule) = found.ok_or_else(|| format!("{name} is missed in series {series}"))?;
-        if !rules.contains(&rule) {
-            return Err(format!("{name} is caught by another rule, {rule}, with seed {seed}"));
+    let start = series * 1_000_000;
+    let failures = (start + 1..=start + BOUND).filter_map(|seed| Some((seed, caught_by(row, seed, blind)?)));
+
+    let mut other_failures = Vec::new();
+    for (seed, rule) in failures.take(MAX_FAILURES) {
+        if rules.contains(&rule) {
+            println!("{name}, level {level}: caught by {rule} after {} seeds", seed - start);
+            return Ok(seed);
         }
-        println!("{name}, level {level}: caught by {rule} after {} seeds", seed - start);
-        failing.push(seed);
+        other_failures.push((seed, rule));
     }
-    Ok(failing[0])
+    Err(format!("{name} is missed by {rules:?} in series {series}; seeds that fail other rules: {other_failures:?}"))
+}
+
+/// Searches every series, and returns the seed of the first.
+fn search(row: &Row, blind: bool) -> Result<u64, String> {
+    let seeds = (1..=SERIES).map(|series| search_series(row, blind, series)).collect::<Result<Vec<_>, _>>()?;
+    Ok(seeds[0])
 }
 
 fn check(table: &[Row], blind: bool, seeds_file: &str) {
@@ -294,4 +303,12 @@ fn shrunk_plan_is_minimal_and_still_fails() {
     // Runs differ in how far they shrink, so check the total.
     assert!(cut > 0, "no operation was left out of any run");
     assert!(seeds == 4 && left * 4 < all, "{left} of {all} operations remain across {seeds} runs");
+}
+
+#[test]
+fn search_fails_unless_an_expected_rule_catches_the_bug() {
+    assert!(search(&(M::SplitDropsBoundary, NoFaults, &["S4"]), true).is_ok());
+
+    let problem = search(&(M::SplitDropsBoundary, NoFaults, &["S1"]), true).unwrap_err();
+    assert_eq!(problem.matches("S4").count(), MAX_FAILURES, "{problem}");
 }
