@@ -25,6 +25,8 @@ pub enum Effect {
     InterruptsNode,
     /// The node leaves the group, and the stop op adds it again.
     RemovesNode,
+    /// From a successful start op until the stop op begins, the node is no member, so a majority needs fewer nodes.
+    ShrinksCluster,
     /// Messages between nodes are lost or delayed.
     CutsLinks,
     /// The node loses some or all of its stored data.
@@ -59,6 +61,7 @@ impl Effect {
             Effect::RestartsNode => "restarts-node",
             Effect::InterruptsNode => "interrupts-node",
             Effect::RemovesNode => "removes-node",
+            Effect::ShrinksCluster => "shrinks-cluster",
             Effect::CutsLinks => "cuts-links",
             Effect::LosesData => "loses-data",
             Effect::CorruptsData => "corrupts-data",
@@ -117,6 +120,10 @@ faults! {
     Skew: "skew", "skew", "reset-clock", [SkewsClocks];
     Shrink: "shrink", "shrink", "grow", [StopsNode, RemovesNode, LosesData];
     DamageDisk: "damage-disk", "damage-disk", "grow", [StopsNode, RemovesNode, LosesData, CorruptsData];
+    // Recorded before the load. Its value lists the nodes that are not members yet.
+    FoundAlone: "found-alone", "found-alone", "add-node", [StopsNode, RemovesNode, ShrinksCluster];
+    RemoveNode: "remove-node", "remove-node", "add-node", [StopsNode, RemovesNode, ShrinksCluster, LosesData];
+    WipeNode: "wipe-node", "wipe-node", "replace-node", [StopsNode, RemovesNode, LosesData];
     Upgrade: "upgrade", "upgrade", "downgrade", [RestartsNode];
     Client: "client-fault", "start-client-fault", "stop-client-fault", [DisruptsClients];
     KillScanner: "kill-scanner", "kill-scanner", "start-scanner", [DisruptsScanners];

@@ -1,3 +1,4 @@
+mod members;
 mod narrow_links;
 
 use crate::guarantees::Invariant;

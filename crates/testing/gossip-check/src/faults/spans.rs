@@ -5,6 +5,7 @@
 //! A failed repair does not count.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::{Effect, Fault, HEAL, completes, declares, is_custom, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Process, Value, name};
@@ -20,6 +21,8 @@ pub(crate) struct Span<'a> {
     /// In nanoseconds. The end is `i64::MAX` if the fault never ended.
     pub(crate) from: i64,
     pub(crate) to: i64,
+    /// The first record of the first step that tried to end the fault, whether it succeeded or not.
+    first_repair: i64,
 }
 
 impl<'a> Span<'a> {
@@ -30,6 +33,11 @@ impl<'a> Span<'a> {
 
     pub(crate) fn overlaps(&self, from: i64, to: i64) -> bool {
         self.from <= to && from <= self.to
+    }
+
+    /// When the node was certainly no member. During the rest of a removal, it may or may not be one.
+    pub(crate) fn outside(&self) -> Option<Range<i64>> {
+        (self.has(&[Effect::ShrinksCluster]) && !self.op.has_failed()).then_some(self.op.time..self.first_repair)
     }
 
     /// Whether this fault is active on the node of `earlier` between that fault's end and `time`.
@@ -59,6 +67,11 @@ impl<'a> Span<'a> {
             return "pause-workers";
         }
         self.op.value.get("name").and_then(Value::name).unwrap_or(self.fault.name())
+    }
+
+    fn may_be_stopped_by(&self, stop: &Op) -> bool {
+        let is_named = self.node.as_ref().is_some_and(|node| targets(stop).contains(node));
+        stop.f == HEAL || (stop.f == self.fault.stop() && (is_named || stop.value.items().is_none()))
     }
 
     fn is_stopped_by(&self, stop: &Op) -> bool {
@@ -98,12 +111,15 @@ pub(crate) fn spans(ops: &[Op]) -> Vec<Span<'_>> {
             // A custom step that failed may have left its nodes down.
             let is_over = is_harmless || (is_custom(last) && !last.has_failed());
             let to = if is_over || fault.has(&[Effect::RestartsNode]) { last.time } else { i64::MAX };
-            let span = |node| Span { fault, node, op: last, from: first.time, to };
+            let span = |node| Span { fault, node, op: last, from: first.time, to, first_repair: i64::MAX };
             spans.extend(nodes.into_iter().filter(|_| last.reason().as_deref() != Some("skipped")).map(span));
             continue;
         }
 
         for span in spans.iter_mut().filter(|span| span.to == i64::MAX) {
+            if span.may_be_stopped_by(last) {
+                span.first_repair = span.first_repair.min(first.time);
+            }
             if span.is_stopped_by(last) {
                 span.to = last.time;
             }

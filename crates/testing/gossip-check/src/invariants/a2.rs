@@ -1,8 +1,8 @@
 //! Invariant A2, recovery: within 5 s after its fault ends,
 //! a node serves everything that was acknowledged before that end.
 //!
-//! The time counts only while no link is cut, no node is removed, and a [`majority`] is healthy. It is extended by the
-//! measured stall of the machine. A violation needs a probe that began after the bound
+//! The time counts only while no link is cut, the members are known, and a [`majority`] is healthy. It is extended by
+//! the measured stall of the machine. A violation needs a probe that began after the bound
 //! and found the node silent, behind or without a leader. A node that was removed is exempt,
 //! because it must first receive all data.
 //! While no node has a fault, none may stay unready for longer than the bound.
@@ -129,6 +129,11 @@ fn disk_time(span: &Span<'_>, health: &Health<'_>, windows: &[Window<'_>], from:
 /// The end of the last fault before `time` that can have delayed the recovery from `span`.
 fn undisturbed_from(span: &Span<'_>, faults: &[&Span<'_>], windows: &[Window<'_>], time: i64) -> i64 {
     let active = faults.iter().filter(|other| other.overlaps(span.to, time));
-    let ends = active.filter(|other| other.has(&[Effect::CutsLinks, Effect::RemovesNode])).map(|other| other.to);
+    let delaying = active.filter(|other| other.has(&[Effect::CutsLinks, Effect::RemovesNode]));
+    // A node that has left the cluster delays nothing.
+    let end = |other: &&Span<'_>| {
+        other.outside().filter(|period| period.contains(&time)).map_or(other.to, |period| period.start)
+    };
+    let ends = delaying.map(end);
     ends.fold(span.to.max(majority::healthy_since(windows, time)), i64::max)
 }

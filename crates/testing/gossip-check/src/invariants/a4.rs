@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use crate::availability::health::Health;
-use crate::availability::majority::majorities;
+use crate::availability::majority::{self, majorities};
 use crate::facts::Facts;
 use crate::faults::spans::Span;
 use crate::faults::{Effect, HEAL, stops};
@@ -35,7 +35,7 @@ pub(crate) fn check(
         faults.iter().filter(|(span, _)| buffers(span)).map(|(span, repair)| (span.to.min(*repair), span.to)).collect();
     let mut upcoming = faults.iter().filter(|(span, _)| halts(span)).peekable();
     let mut halting = Vec::new();
-    let majorities = majorities(nodes);
+    let disruptions = majority::disruptions(health);
 
     for report in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
         let is_ready = report.output("ready") == Some(&Value::Bool(true));
@@ -60,8 +60,13 @@ pub(crate) fn check(
 
         let problem = if applied < needed {
             Some(format!("it has applied only entry {applied}, and entry {needed} was acknowledged"))
+        } else if halted.is_empty() {
+            None
         } else {
-            let lacks_majority = majorities.iter().all(|majority| majority.iter().any(|node| halted.contains(node)));
+            // While the voters change, the cluster certainly lacks a majority only if most of all nodes have stopped.
+            let voters = majority::voters(nodes, &disruptions, since, after).unwrap_or_else(|| nodes.to_vec());
+            let lacks_majority =
+                majorities(&voters).iter().all(|majority| majority.iter().any(|node| halted.contains(node)));
             lacks_majority.then(|| format!("{} stopped running", Vec::from_iter(halted).join(", ")))
         };
         tally.add(problem.map(|problem| {
