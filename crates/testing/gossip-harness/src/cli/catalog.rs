@@ -23,6 +23,8 @@ pub(super) fn list() -> u8 {
         if row.needs_old_bin {
             // Indented, because `test-all` does not include this nemesis.
             stdout::line(format_args!("    {} (with --old-bin)", row.name));
+        } else if row.needs_jepsen {
+            stdout::line(format_args!("    {} (only in Jepsen)", row.name));
         } else {
             stdout::line(format_args!("  {}", row.name));
         }

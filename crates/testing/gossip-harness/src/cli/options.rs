@@ -342,6 +342,16 @@ mod tests {
     }
 
     #[test]
+    fn reconfigure_needs_jepsen_and_is_the_only_nemesis_that_changes_members() {
+        let list = spec("--nemesis reconfigure,kill,partition").unwrap();
+        assert!(list.check_local().unwrap_err().contains("lein run test"));
+        for other in ["membership", "damage-disk", "combined", "fault-points"] {
+            let error = spec(&format!("--nemesis reconfigure,{other}")).unwrap_err();
+            assert!(error.ends_with(&format!("cannot be used with {other}")), "{error}");
+        }
+    }
+
+    #[test]
     fn a_workload_has_a_default_nemesis() {
         assert_eq!(spec("--workload full-partition").unwrap().nemesis, Nemesis::PartitionRandomHalves);
         assert_eq!(spec("--workload full-partition --nemesis none").unwrap().nemesis, Nemesis::None);

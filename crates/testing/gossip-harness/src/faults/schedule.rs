@@ -11,6 +11,7 @@ mod overlap;
 mod parse;
 mod planner;
 mod points;
+mod reconfigure;
 mod targets;
 
 use gossip_check::faults::{Effect, Fault};
@@ -21,6 +22,7 @@ pub use edn::node_name;
 pub use nemeses::{Nemesis, RING_NODES, Row, Set, TABLE};
 pub use planner::Planner;
 pub use points::Point;
+pub use reconfigure::{Change, EmptyStart};
 
 /// The target of a fault. Nodes count from 0, and node 0 is called `n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,6 +197,8 @@ pub enum Action {
     StopClientFault,
     /// A step that a Clojure nemesis executes.
     Custom(CustomStep),
+    /// A change in the life of a cluster that one node has founded. Only Jepsen executes it.
+    Reconfigure(Change),
 }
 
 /// An action and when it is due.
@@ -226,6 +230,8 @@ impl Action {
             (A::Upgrade(upgraded), A::Downgrade(downgraded)) => upgraded == downgraded,
             // The former leader stays down.
             (_, A::StartFollowers) => false,
+            // The smaller cluster is complete, and the added node may be another one.
+            (_, A::Reconfigure(Change::Add { .. })) => false,
             _ => matches!(begin, A::PauseWorkers(_)) == matches!(self, A::ResumeWorkers),
         };
         same_targets && Fault::started_by(begin.f()).is_some_and(|fault| fault.stop() == self.f())

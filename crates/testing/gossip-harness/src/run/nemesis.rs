@@ -213,7 +213,7 @@ impl Nemesis {
     async fn act(&mut self, action: &Action, cluster: &mut Cluster) -> Result<Value, StepFailure> {
         match action {
             Action::StartPartition(cut, how) => Ok(self.start_partition(cut, *how, cluster)),
-            Action::Custom(_) => unreachable!("a local run refuses custom steps before it starts"),
+            Action::Custom(_) | Action::Reconfigure(_) => unreachable!("a local run refuses these before it starts"),
             Action::StopPartition => {
                 cluster.wiring.repair();
                 let partition = self.partition.take();

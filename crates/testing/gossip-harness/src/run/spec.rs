@@ -151,6 +151,9 @@ impl Spec {
         if self.schedule().has(|action| matches!(action, Action::Custom(_))) {
             return Err("--nemesis: custom steps are written in Clojure, so they need `lein run test`".into());
         }
+        if let Some(row) = self.nemesis.rows().find(|row| row.needs_jepsen) {
+            return Err(format!("--nemesis {}: only Jepsen has it, so it needs `lein run test`", row.name));
+        }
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
             && self.workload != Kind::ScanExactlyOnce
         {
@@ -274,6 +277,9 @@ impl Spec {
         }
         if self.nemesis.rows().any(|row| row.needs_old_bin) != self.old_bin.is_some() {
             return Err(format!("--nemesis {nemesis}: upgrade and --old-bin must be used together"));
+        }
+        if let Some(other) = self.nemesis.conflict_with_reconfigure() {
+            return Err(format!("--nemesis reconfigure: cannot be used with {}", other.name()));
         }
         Ok(())
     }

@@ -135,6 +135,10 @@ impl Criteria<'_> {
             let seconds = options.election_time_ns as f64 / 1e9;
             diagnostics.notes.push(format!("the election timeout adds {seconds:.1} s to the bounds of A1 to A5"));
         }
+        if self.nemesis.parts().contains(&Nemesis::Reconfigure) {
+            let unchecked = "A5, errors without a fault, and the gossip latency of added nodes";
+            diagnostics.notes.push(format!("not checked while a node is outside the cluster: {unchecked}"));
+        }
         diagnostics.notes.extend(events::summary(&self.conditions.events));
         diagnostics
             .notes

@@ -162,6 +162,7 @@ impl Plan {
             Nemesis::NarrowLinks => self.narrow_links(at),
             Nemesis::FaultPoints => self.fault_at_point(at),
             Nemesis::Custom => self.custom(at),
+            Nemesis::Reconfigure => unreachable!("its changes are planned after all other faults"),
             Nemesis::Turns(_) => unreachable!("a list of nemeses is planned one nemesis at a time"),
         }
     }

@@ -6,7 +6,7 @@ use gossip_check::faults::Fault;
 use gossip_check::history::Value;
 
 use super::{
-    Action, ClientFault, CustomStep, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes,
+    Action, Change, ClientFault, CustomStep, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes,
 };
 
 /// `n1` for node 0.
@@ -56,6 +56,7 @@ impl Action {
             Action::StartClientFault(..) => Fault::Client.start(),
             Action::StopClientFault => Fault::Client.stop(),
             Action::Custom(_) => Fault::Custom.start(),
+            Action::Reconfigure(change) => change.f(),
         }
     }
 
@@ -66,6 +67,7 @@ impl Action {
             Action::NarrowLinks(rate) => format!("{{:bytes-per-second {rate}}}"),
             Action::ArmPoint(point) => format!("{{:point :{}}}", point.name()),
             Action::Custom(step) => step.edn(),
+            Action::Reconfigure(change) => change.edn(),
             Action::StartFollowers => ":followers".into(),
             Action::SlowSync(nodes, millis) | Action::SlowDisk(nodes, millis) => {
                 format!("{{:nodes {} :ms {millis}}}", nodes.edn())
@@ -125,6 +127,18 @@ impl CustomStep {
         let nodes = list(self.nodes.iter().map(|node| node.edn()));
         let effects = list(self.effects.iter().map(|effect| format!(":{}", effect.name())));
         format!("{{:name {name} :round {} :nodes {nodes} :effects {effects}}}", self.round)
+    }
+}
+
+impl Change {
+    fn edn(self) -> String {
+        match self {
+            Change::Add { size, first } | Change::Remove { size, first } => {
+                format!("{{:size {size} :first {}}}", first.edn())
+            }
+            Change::Wipe { first, start } => format!("{{:first {} :start :{}}}", first.edn(), start.name()),
+            Change::Replace => "nil".into(),
+        }
     }
 }
 

@@ -29,6 +29,7 @@ impl Action {
             Action::DamageDisk(..) => N::DamageDisk,
             Action::Upgrade(_) => N::Upgrade,
             Action::Custom(_) => N::Custom,
+            Action::Reconfigure(_) => N::Reconfigure,
             _ => return None,
         })
     }

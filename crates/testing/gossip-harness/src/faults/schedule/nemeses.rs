@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use gossip_check::faults::Fault;
 
+use super::reconfigure;
+
 /// The smallest cluster with a ring partition. On three nodes, a ring cuts no link.
 pub const RING_NODES: usize = 5;
 
@@ -36,6 +38,8 @@ pub struct Row {
     pub min_nodes: usize,
     /// Whether the nodes must start on an older build.
     pub needs_old_bin: bool,
+    /// Whether only the Jepsen tier can run it.
+    pub needs_jepsen: bool,
     /// The track on which its faults are planned if they overlap with others.
     pub(super) track: Option<Track>,
 }
@@ -47,6 +51,7 @@ const DEFAULT: Row = Row {
     must_take_effect: &[],
     min_nodes: 1,
     needs_old_bin: false,
+    needs_jepsen: false,
     track: None,
 };
 
@@ -192,6 +197,19 @@ nemeses! {
         min_nodes: 3,
         ..DEFAULT
     },
+    Reconfigure: Row {
+        name: "reconfigure",
+        description: "Founds the cluster with one node. Then adds, removes, wipes and replaces nodes, as an operator would.",
+        must_take_effect: &[
+            &[Fault::RemoveNode.start()],
+            &[Fault::RemoveNode.stop()],
+            &[Fault::WipeNode.start()],
+            &[Fault::WipeNode.stop()],
+        ],
+        min_nodes: reconfigure::MIN_NODES,
+        needs_jepsen: true,
+        ..DEFAULT
+    },
     // These are last, because their faults may take the rest of a short run.
     NarrowLinks: Row {
         name: "narrow-links",
@@ -217,14 +235,14 @@ pub struct Set(u64);
 const _: () = assert!(TABLE.len() <= u64::BITS as usize, "a set needs one bit for each nemesis");
 
 impl Nemesis {
-    /// The rows that both tiers can run.
+    /// The rows that can be named on the command line.
     pub fn built_in() -> impl Iterator<Item = &'static (Nemesis, Row)> {
         TABLE.iter().filter(|(nemesis, _)| *nemesis != Nemesis::Custom)
     }
 
-    /// The nemeses of the test matrix: all that do not need a second, older build.
+    /// The nemeses of the test matrix: all that both tiers can run without a second, older build.
     pub fn matrix() -> impl Iterator<Item = Nemesis> {
-        Self::built_in().filter(|(_, row)| !row.needs_old_bin).map(|(nemesis, _)| *nemesis)
+        Self::built_in().filter(|(_, row)| !row.needs_old_bin && !row.needs_jepsen).map(|(nemesis, _)| *nemesis)
     }
 
     fn entries(self) -> impl Iterator<Item = &'static (Nemesis, Row)> {
@@ -269,6 +287,22 @@ impl Nemesis {
             [one] => one,
             _ => several,
         }
+    }
+
+    /// The other nemeses of a list that includes `reconfigure`.
+    pub(super) fn beside_reconfigure(self) -> Option<Nemesis> {
+        let mut parts = self.parts();
+        parts.remove(parts.iter().position(|part| *part == Nemesis::Reconfigure)?);
+        Some(Nemesis::turns(&parts))
+    }
+
+    /// A nemesis that cannot be in this list, because it relies on the members that `reconfigure` changes.
+    pub fn conflict_with_reconfigure(self) -> Option<Nemesis> {
+        let needs_fixed_members = |(part, row): &&(Nemesis, Row)| {
+            row.track == Some(Track::Members)
+                || [Nemesis::Combined, Nemesis::FaultPoints, Nemesis::Custom].contains(part)
+        };
+        self.beside_reconfigure()?.entries().find(needs_fixed_members).map(|(part, _)| *part)
     }
 
     /// The smallest cluster on which every part can run.

@@ -9,8 +9,8 @@ use gossip_check::faults::Effect;
 use gossip_check::history::{self, Value};
 
 use super::{
-    Action, ClientFault, CustomStep, Damage, FaultTarget, LinkFault, PartitionShape, Point, RING_NODES, Schedule, Skew,
-    SlowNodes, Step,
+    Action, Change, ClientFault, CustomStep, Damage, EmptyStart, FaultTarget, LinkFault, PartitionShape, Point,
+    RING_NODES, Schedule, Skew, SlowNodes, Step,
 };
 
 /// The size limit for a schedule file, far above that of a week-long run.
@@ -120,6 +120,15 @@ impl Parser<'_> {
             }
             ("stop-client-fault", _) => Action::StopClientFault,
             ("custom", _) => Action::Custom(self.custom(value)?),
+            ("add-node", _) => Action::Reconfigure(Change::Add { size: self.size(value)?, first: self.first(value)? }),
+            ("remove-node", _) => {
+                Action::Reconfigure(Change::Remove { size: self.size(value)?, first: self.first(value)? })
+            }
+            ("wipe-node", _) => Action::Reconfigure(Change::Wipe {
+                first: self.first(value)?,
+                start: empty_start(field(value, "start")?)?,
+            }),
+            ("replace-node", _) => Action::Reconfigure(Change::Replace),
             _ => bail!("unknown action {f}"),
         };
         Ok(Step { at_ms, action })
@@ -132,6 +141,14 @@ impl Parser<'_> {
             nodes: self.all(field(value, "nodes")?)?,
             effects: list(field(value, "effects")?)?.iter().map(effect).collect::<Result<_>>()?,
         })
+    }
+
+    fn size(&self, change: &Value) -> Result<usize> {
+        Ok(unsigned(field(change, "size")?, 1, self.nodes.len().try_into()?)?.try_into()?)
+    }
+
+    fn first(&self, change: &Value) -> Result<FaultTarget> {
+        self.who(field(change, "first")?)
     }
 
     fn node(&self, value: &Value) -> Result<usize> {
@@ -219,6 +236,11 @@ fn point(value: &Value) -> Result<Point> {
     value.name().and_then(Point::named).with_context(|| format!("unknown fault point {value}"))
 }
 
+fn empty_start(value: &Value) -> Result<EmptyStart> {
+    let known = EmptyStart::ALL.into_iter().find(|start| value.name() == Some(start.name()));
+    known.with_context(|| format!("{value} is not a way to start a wiped node"))
+}
+
 fn effect(value: &Value) -> Result<Effect> {
     let known = Effect::DECLARABLE.into_iter().find(|effect| value.name() == Some(effect.name()));
     known.with_context(|| format!("{value} is not an effect that a custom step can declare"))
@@ -262,7 +284,7 @@ mod tests {
 
     #[test]
     fn every_planned_schedule_is_read_back_however_it_was_saved() {
-        for (nemesis, seed) in Nemesis::matrix().chain([Nemesis::Upgrade]).zip(0..) {
+        for (nemesis, seed) in Nemesis::matrix().chain([Nemesis::Upgrade, Nemesis::Reconfigure]).zip(0..) {
             let schedule = Planner::default().build(nemesis, seed, SHAPE);
             let text = schedule.to_edn();
             let windows = format!("\u{feff}; edited\n{}", text.replace(" :f", ", :f")).replace('\n', "\r\n");
@@ -284,6 +306,7 @@ mod tests {
             ("{:at -1 :f :start}", "-1 is not a whole number"),
             ("{:at 1 :f :narrow-links :value {:bytes-per-second 0}}", "from 65536 to"),
             ("{:at 1 :f :arm-point :value {:point :later}}", "unknown fault point :later"),
+            (r#"{:at 1 :f :remove-node :value {:size 0 :first "n1"}}"#, "from 1 to 5"),
             ("{:f :start}", ":at is missing"),
             ("{:at 1 :f :explode}", "unknown action :explode"),
             ("{:at 1 :f :pause :value {:workers [10]}}", "no worker 10"),

@@ -1,7 +1,7 @@
 //! Arranges faults in time: one after the other, or [overlapping](super::overlap).
 
 use super::build::{EXTENDED_CALM_MS, LONG_FAULT_MS, LONGEST_CALM_MS, Plan, Shape};
-use super::{Nemesis, Schedule, Step, overlap};
+use super::{Nemesis, Schedule, Step, overlap, reconfigure};
 use crate::rng::Stream;
 
 /// The load runs this long before the first fault.
@@ -69,6 +69,9 @@ impl Planner {
 
     /// The shortest time limit in which each nemesis of a list injects a fault.
     pub fn cycle_ms(&self, nemesis: Nemesis, lease_ms: u64) -> u64 {
+        if let Some(others) = nemesis.beside_reconfigure() {
+            return self.cycle_ms(others, lease_ms).max(LEAD_IN_MS + LEAD_OUT_MS) + reconfigure::OPENING_MS;
+        }
         if nemesis == Nemesis::None {
             return 1_000;
         }
@@ -88,6 +91,12 @@ impl Planner {
         let period = LEAD_IN_MS..shape.time_limit_ms.saturating_sub(LEAD_OUT_MS);
         let mut steps = if nemesis == Nemesis::None {
             Vec::new()
+        } else if let Some(others) = nemesis.beside_reconfigure() {
+            // The other faults may delay the changes for as long as they last, so they end early.
+            let time_limit_ms = shape.time_limit_ms.saturating_sub(reconfigure::OPENING_MS);
+            let others = self.build(others, seed, Shape { time_limit_ms, ..shape });
+            let changes = reconfigure::steps(seed, shape.nodes, period, &others);
+            [others.steps, changes].concat()
         } else if self.overlaps_node_faults(nemesis) {
             overlap::combined(self.options(), nemesis, seed, shape, period)
         } else if self.overlap && nemesis.parts().len() > 1 && !is_combined(nemesis) {
@@ -193,7 +202,8 @@ mod tests {
 
     #[test]
     fn the_tables_cover_exactly_the_planned_actions() {
-        let mut planned = std::collections::BTreeSet::new();
+        // The founding precedes the schedule.
+        let mut planned = std::collections::BTreeSet::from([Fault::FoundAlone.start()]);
         for &(nemesis, row) in Nemesis::built_in() {
             let steps = build(nemesis, 1, Shape { nodes: 5, ..SHAPE }).steps;
             let ops: Vec<&str> = steps.iter().map(|step| step.action.f()).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Action, FaultTarget, PartitionShape, SlowNodes};
+use super::{Action, Change, FaultTarget, PartitionShape, SlowNodes};
 
 impl FaultTarget {
     /// The node's index. For the leader or a follower it is the fallback.
@@ -33,6 +33,9 @@ impl Action {
             A::Kill(who) | A::PowerLoss(who) | A::Pause(who) | A::Upgrade(who) | A::Downgrade(who) => {
                 who.iter_mut().collect()
             }
+            A::Reconfigure(Change::Add { first, .. } | Change::Remove { first, .. } | Change::Wipe { first, .. }) => {
+                vec![first]
+            }
             A::Custom(step) => step.nodes.iter_mut().collect(),
             A::Skew(skews) => skews.iter_mut().map(|(who, _)| who).collect(),
             A::StartPartition(P::Halves(_) | P::Ring(_), _)
@@ -52,6 +55,7 @@ impl Action {
             | A::ResumeWorkers
             | A::ResetClock
             | A::Grow
+            | A::Reconfigure(Change::Replace)
             | A::StopClientFault => Vec::new(),
         }
     }
