@@ -119,14 +119,26 @@
       (when (some #(= node (:node %)) members)
         (call "ClusterService/RemoveNode" {:node node})))))
 
-(defn await-voters!
-  "Waits until every node votes. Before that, losing another node's data could
-  destroy the majority."
-  [test seconds]
-  (with-members test seconds
+(defn- node-ids
+  [members]
+  (into {} (map (juxt :node :node-id)) members))
+
+(defn node-id
+  "A member's node id according to the leader among `nodes`, or nil if it is no member."
+  [test nodes node seconds]
+  (with-members (assoc test :nodes nodes) seconds
     (fn [_ members]
-      (let [voters (set (map :node (filter :voter members)))]
-        (when-let [missing (seq (remove voters (:nodes test)))]
+      ((node-ids members) node))))
+
+(defn await-voters!
+  "Waits until these nodes vote, and returns their node ids. Before that, losing
+  another node's data could destroy the majority."
+  [test nodes seconds]
+  (with-members (assoc test :nodes nodes) seconds
+    (fn [_ members]
+      (let [voters (node-ids (filter :voter members))]
+        (when-let [missing (seq (remove voters nodes))]
           (throw (ex-info (str (str/join ", " missing)
                                " did not vote within " seconds " s")
-                          {})))))))
+                          {})))
+        voters))))

@@ -7,6 +7,7 @@
    [gossip-rs.generator :as generator]
    [gossip-rs.nemesis :as nemesis]
    [gossip-rs.nemesis.heal :as heal]
+   [gossip-rs.nemesis.reconfigure :as reconfigure]
    [gossip-rs.os :as os]
    [gossip-rs.remote :as remote]
    [gossip-rs.schedule :as schedule]
@@ -31,6 +32,7 @@
   "The phases of a run."
   [opts workload]
   (->> (gen/phases
+         (gen/nemesis (reconfigure/founding-op opts))
          (gen/clients (:init-generator workload))
          (schedule/with-faults opts (:generator workload))
          (gen/log "Ending all faults")

@@ -6,9 +6,11 @@
 
     :up?       it should be running. If it is not, it has died, which fails the run
     :old?      it runs the older build
-    :out?      its removal was requested, and it has not been started since
+    :out?      it is no member, or its removal or replacement has begun
     :removed?  its removal is confirmed, and its data is deleted
     :joined?   it was added again, so it joins the cluster instead of founding it
+    :peers     the founders in its --peers, if they are not all nodes
+    :grown?    the cluster that it founded has grown, so it has --join too
     :damaged?  its disk was damaged
     :died?     it has died at least once"
   (:require
@@ -55,14 +57,14 @@
                "gossip-worker")))
 
 (defn- founders
-  [test]
-  (str/join "," (for [node (:nodes test)]
+  [test nodes]
+  (str/join "," (for [node nodes]
                   (str node "=" (connection/endpoint test node)))))
 
 (defn- arguments
   "Test flags are passed only if a fault, the tuning or a planted bug needs them."
   [test node]
-  (let [{:keys [joined? data test-flags]} (state test node)
+  (let [{:keys [joined? grown? peers data test-flags]} (state test node)
         test-flags (concat test-flags
                            (when (and (:mutant test)
                                       (not (:harness-mutant? test))
@@ -76,9 +78,10 @@
              "--log" (str "info" (some->> (:node-log test) (str ",")))]
             (when-not (:node-settings test)
               ["--snapshot-entries" (:snapshot-entries (:tuning test) 500)])
-            (if joined?
-              ["--join" (connection/endpoints test (remove #{node} (:nodes test)))]
-              ["--peers" (founders test)])
+            (when-not joined?
+              ["--peers" (founders test (or peers (:nodes test)))])
+            (when (or joined? grown?)
+              ["--join" (connection/endpoints test (remove #{node} (:nodes test)))])
             (certs/server-flags test)
             (when (or (seq test-flags) (:tuning test))
               (cons "--unsafe-testing" test-flags)))))
@@ -163,15 +166,15 @@
 
 (defn start-once!
   "Starts the server, and kills it again unless it exits. Returns its exit code,
-  :serves, or nil if it does neither within 10 s."
-  [test node]
+  :serves, or nil if it does neither within `seconds`."
+  [test node seconds]
   (let [code-file (node/path "exit-code")
         server    (c/escape (cons (binary test node) (arguments test node)))]
     (node/sh "cd " node/dir "; rm -f " code-file "; setsid bash -c "
              (c/escape (str server "; echo $? >" code-file))
              " >/dev/null 2>&1 </dev/null &")
     (try
-      (cluster/retry 10
+      (cluster/retry seconds
                      #(or (parse-long (node/sh "cat " code-file " || true"))
                           (when (cluster/serves? test node) :serves)
                           (throw (ex-info "still starting" {:starting? true}))))
@@ -218,8 +221,9 @@
 
 (defn- start-cluster!
   [test]
-  (c/on-nodes test (partial db/start! (:db test)))
-  (cluster/await-serving! test (:nodes test) 30))
+  (let [members (nodes-where test (complement :out?))]
+    (c/on-nodes test members (partial db/start! (:db test)))
+    (cluster/await-serving! test members 30)))
 
 ;; `hooks` come from the workload and the nemesis. Each may have :setup-node and
 ;; :teardown-node. The first may return :env and :test-flags for the server.
@@ -297,6 +301,7 @@
       (db/kill! (:db test) test c/*host*)
       (c/su (c/upload (str file) (node/path "backup"))
             (c/exec (binary test c/*host*) :restore (node/path "backup")
-                    :--data data :--id c/*host* :--peers (founders test)))
-      (set-state! test c/*host* :data data, :disk-env {}, :joined? false))
+                    :--data data :--id c/*host* :--peers (founders test (:nodes test))))
+      (set-state! test c/*host* :data data, :disk-env {}, :out? false
+                  :joined? false, :grown? false, :peers nil))
     (start-cluster! test)))

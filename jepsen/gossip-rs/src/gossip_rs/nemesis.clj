@@ -22,6 +22,7 @@
    [gossip-rs.nemesis.partition :as partition]
    [gossip-rs.nemesis.points :as points]
    [gossip-rs.nemesis.process :as process]
+   [gossip-rs.nemesis.reconfigure :as reconfigure]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.nemesis.upgrade :as upgrade]
    [gossip-rs.verify :as verify]
@@ -37,6 +38,7 @@
    clock/package
    disk/package
    process/package
+   reconfigure/package
    membership/package
    upgrade/package
    custom/package])

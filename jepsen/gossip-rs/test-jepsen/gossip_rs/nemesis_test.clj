@@ -18,7 +18,7 @@
 
 (def ^:private nodes ["n1" "n2" "n3"])
 
-(defn- with-nodes
+(defn with-nodes
   "Calls `f` with a test in which n1 leads, and an atom of the commands. `respond`
   returns the output of a command."
   [opts respond f]
@@ -52,7 +52,7 @@
   (when (str/includes? command "alive && echo yes")
     "yes"))
 
-(defn- invoke
+(defn invoke
   [test f value]
   (nemesis/invoke! (:nemesis test) test {:process :nemesis, :type :info, :f f, :value value}))
 

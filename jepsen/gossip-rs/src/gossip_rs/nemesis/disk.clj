@@ -27,7 +27,7 @@
     (gdb/set-state! test node :damaged? true, :out? true)
     (let [first?               (= 1 (swap! damage-count inc))
           {:keys [what live?]} (disk/damage! how first?)
-          outcome              (gdb/start-once! test node)]
+          outcome              (gdb/start-once! test node 10)]
       (cond
         (and live? (= :serves outcome))
         (gdb/record-death! test node (str "it serves although " what))

@@ -35,7 +35,7 @@
   "Adds every removed node, and waits until all nodes vote."
   [test seconds]
   (run! #(add! test % seconds) (gdb/nodes-where test :out?))
-  (cluster/await-voters! test seconds))
+  (cluster/await-voters! test (:nodes test) seconds))
 
 (defn require-all-members!
   "Skips a step unless every node votes. Losing one more node's data could

@@ -44,16 +44,17 @@
 
 ;; iptables
 
-(def ^:private chain
-  "Our own chain. It comes first in INPUT, because a firewall's rules would accept
-  the packets of established connections."
-  "GOSSIP-JEPSEN")
+(def ^:private partition-chain "GOSSIP-JEPSEN")
 
-(def ^:private add-chain
+(defn- add-chain
+  "Our own chain comes first in INPUT, because a firewall's rules would accept the
+  packets of established connections."
+  [chain]
   (str "if iptables -w -N " chain " 2>/dev/null; then iptables -w -I INPUT -j " chain "; fi"))
 
-(def ^:private remove-chain
+(defn- remove-chain
   "Also lists its rules."
+  [chain]
   (str "if iptables -w -vnxL " chain " 2>/dev/null; then "
        "iptables -w -D INPUT -j " chain "; "
        "iptables -w -F " chain " && iptables -w -X " chain " || exit; fi; "))
@@ -64,7 +65,7 @@
   Dropping all packets in one direction would stall TCP in both. So a one-way
   rule matches only the connections that the sender opened, which carry all of
   its messages."
-  [address kind one-way?]
+  [chain address kind one-way?]
   (concat ["-w" "-A" chain "-s" address]
           (cond
             one-way?       ["-p" "tcp" "--dport" (str connection/port)]
@@ -75,8 +76,14 @@
             :loss ["-m" "statistic" "--mode" "random" "--probability" "0.2"
                    "-j" "DROP"])))
 
-(defn- add-filters!
-  [test cut kind]
+(defn clear-chain!
+  "Removes a chain from the current node."
+  [chain]
+  (node/sh (remove-chain chain) "true"))
+
+(defn add-filters!
+  "Cuts these links with rules in a chain."
+  [test chain cut kind]
   (step/on-nodes!
     test
     (distinct (map second cut))
@@ -85,8 +92,8 @@
                  :when     (= node to)
                  :let      [one-way? (not-any? #{[to from]} cut)
                             address  (connection/address test from)]]
-             (c/escape (cons :iptables (filter-rule address kind one-way?))))
-           (cons add-chain)
+             (c/escape (cons :iptables (filter-rule chain address kind one-way?))))
+           (cons (add-chain chain))
            (str/join " && ")
            node/sh))))
 
@@ -140,7 +147,7 @@
   "Removes our rules from the current node. Returns how many packets they matched."
   [_ _]
   (packet-count
-    (node/sh remove-chain
+    (node/sh (remove-chain partition-chain)
              "for dev in $(tc qdisc 2>/dev/null"
              " | grep -oP 'prio " qdisc " dev \\K\\S+'); do "
              "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
@@ -149,9 +156,9 @@
   [test cut how]
   (let [kind (if (vector? how) (first how) how)]
     (if (#{:drop :tear} kind)
-      (add-filters! test cut kind)
+      (add-filters! test partition-chain cut kind)
       (when-let [unshaped (seq (add-netem! test cut how))]
-        (add-filters! test unshaped :loss)
+        (add-filters! test partition-chain unshaped :loss)
         {:note "slow links were replaced by 20 % packet loss, for lack of netem"}))))
 
 (defn- start!

@@ -20,7 +20,7 @@
 (deftest a-one-way-rule-spares-the-receivers-own-connections
   (are [kind one-way? rule]
        (= (str "-w -A GOSSIP-JEPSEN -s 10.0.0.1 " rule)
-          (str/join " " (partition/filter-rule "10.0.0.1" kind one-way?)))
+          (str/join " " (partition/filter-rule "GOSSIP-JEPSEN" "10.0.0.1" kind one-way?)))
        :drop false "-j DROP"
        :tear false "-p tcp -j REJECT --reject-with tcp-reset"
        :drop true  "-p tcp --dport 7000 -j DROP"))
