@@ -33,6 +33,9 @@ const LONG_FAULT_SECONDS: u64 = 120;
 /// The minimum seconds of load in which `fault-points` reaches its last point, the snapshot transfer, more than once.
 const FAULT_POINT_SECONDS: u64 = 90;
 
+/// The minimum seconds of load in which a cluster grows to five nodes and shrinks to one, beside other faults.
+const RECONFIGURE_SECONDS: u64 = 90;
+
 /// The newest cluster level that refuses some RPCs with `LEVEL_TOO_LOW`. An upgrade starts above it.
 const HELD_LEVEL: u32 = 2;
 
@@ -149,6 +152,7 @@ pub(crate) fn runs(part: Part, settings: &Settings) -> Result<Vec<Run>> {
     let mut runs = Vec::from(feature_runs(*time_limit));
     if part == Part::Jepsen {
         runs.extend(long_limit.iter().flat_map(|&seconds| long_runs(seconds, settings)));
+        runs.push(reconfiguration_run(*time_limit));
     } else {
         runs.push(Run::new("crash-recovery", "fault-points", FAULT_POINT_SECONDS.max(*time_limit)));
         runs.push(Run { holds_level: true, ..Run::new("split-correctness", "combined", *time_limit) });
@@ -283,6 +287,12 @@ pub(crate) fn feature_runs(seconds: u64) -> [Run; 3] {
             ..Run::new("asymmetric-partition", "partition-asymmetric", seconds.max(LONG_FAULT_SECONDS))
         },
     ]
+}
+
+/// The Jepsen run in which the members change beside kills and partitions.
+pub(crate) fn reconfiguration_run(seconds: u64) -> Run {
+    let nemesis = Nemesis::turns(&[Nemesis::Reconfigure, Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves]);
+    Run { nodes: 5, ..Run::new("full-lifecycle", &nemesis.name(), seconds.max(RECONFIGURE_SECONDS)) }
 }
 
 /// The bugs that the Jepsen tier must catch.

@@ -24,7 +24,7 @@ impl Suite {
         }
     }
 
-    /// Includes those that are written in Clojure alone.
+    /// Includes those that only Jepsen runs, and those that are written in Clojure alone.
     pub(crate) fn jepsen() -> Result<Suite> {
         let mut suite = Suite::local();
         for (names, folder) in [(&mut suite.workloads, "workload"), (&mut suite.nemeses, "nemesis/custom")] {
@@ -33,6 +33,7 @@ impl Suite {
             added.retain(|name| !names.contains(name));
             names.extend(added);
         }
+        suite.nemeses.extend(Nemesis::built_in().filter(|(_, row)| row.needs_jepsen).map(|(_, row)| row.name.into()));
         Ok(suite)
     }
 }

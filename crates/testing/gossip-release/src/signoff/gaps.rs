@@ -86,6 +86,7 @@ fn missing_runs(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<Stri
         }
         Part::Local | Part::Jepsen => {
             let acceptance_runs = if part == Part::Jepsen { &plan::acceptance_runs()[..] } else { &[] };
+            let reconfiguration = (part == Part::Jepsen).then(|| plan::reconfiguration_run(1));
             let Suite { workloads, mut nemeses } = plan::suite(part)?;
             nemeses.retain(|nemesis| rows.iter().all(|row| row.nemesis != *nemesis));
 
@@ -101,6 +102,7 @@ fn missing_runs(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<Stri
                 ("nemeses", nemeses),
                 ("acceptance tests", runs(acceptance_runs, long_name)),
                 ("tests of TLS, upgrade and long faults", runs(&plan::feature_runs(1), pair_name)),
+                ("tests of changing members", runs(reconfiguration.as_slice(), long_name)),
             ]
         }
     })

@@ -48,7 +48,8 @@ fn workloads_and_nemeses_in_clojure_alone_are_run_and_required() {
     assert_eq!(calls(&checkout, "deep-freeze"), 2);
     checkout.expect(2, "tools/signoff 1 jepsen --workload car-park --nemesis none");
     assert_line(&checkout.read("signoff-1.md"), "- part jepsen: * without a run: *car-park combined");
-    assert_line(&checkout.read("signoff-1.md"), "- part jepsen: * nemeses without a run: *deep-freeze");
+    assert_line(&checkout.read("signoff-1.md"), "- part jepsen: * nemeses without a run: *deep-freeze, reconfigure");
+    assert_line(&checkout.read("signoff-1.md"), "- part jepsen: 1 tests of changing members without a run: *");
 }
 
 #[test]
@@ -108,6 +109,8 @@ fn any_seven_nights_run_the_nine_workloads_under_the_six_nemeses_on_one_archive(
             assert_line(&checkout.read("calls"), &pair);
         }
     }
+    assert_eq!(calls(&checkout, "--nemesis reconfigure --nodes 3"), 1);
+    assert_eq!(calls(&checkout, "kill-random-node,reconfigure --nodes 5"), 1);
 }
 
 #[test]
