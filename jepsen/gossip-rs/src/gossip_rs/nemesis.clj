@@ -68,7 +68,8 @@
 (defn- invoke-step
   "The completion's :resolved is the planned value with names in place of roles."
   [handlers test {:keys [f value], :as op}]
-  (let [resolved (resolve-targets value (:nodes test) (memoize #(cluster/leader test)))
+  (let [resolved (->> (resolve-targets value (:nodes test) (memoize #(cluster/leader test)))
+                      (reconfigure/aim-at-member test f))
         op       (cond-> (assoc op :value resolved)
                    (not= value resolved) (assoc :resolved resolved))]
     (-> (step/attempt op #((handlers (dispatch-f op)) test (assoc op :f (dispatch-f op))))

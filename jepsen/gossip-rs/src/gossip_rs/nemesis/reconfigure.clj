@@ -7,12 +7,13 @@
   nodes. A node's state in `gossip-rs.db` also has:
 
     :change    its unfinished change: :add, :remove or :replace
-    :lost-id   its node id when it was last wiped
+    :voter-id  its node id, from when it is seen to vote until it joins again
     :waiting?  it was started on an empty folder, and no `replace` has been tried
 
   A completion's value lists the nodes that the step has begun to change."
   (:require
    [clojure.string :as str]
+   [clojure.walk :as walk]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.db :as gdb]
@@ -66,15 +67,17 @@
         (skip! "no node is eligible"))))
 
 (defn- await-settled!
-  "Skips the step unless every change is finished, and every member votes. Returns
-  each member's node id."
+  "Skips the step unless every change is finished, and every member votes. If that is
+  known already, it needs no leader, so that the step's own command meets the fault."
   [test seconds]
   (when-let [node (first (gdb/nodes-where test :change))]
     (skip! (str "the change of " node " is not finished")))
-  (try
-    (cluster/await-voters! test (members test) seconds)
-    (catch clojure.lang.ExceptionInfo e
-      (skip! (remote/error-message e)))))
+  (when-not (every? #(:voter-id (gdb/state test %)) (members test))
+    (try
+      (doseq [[node id] (cluster/await-voters! test (members test) seconds)]
+        (gdb/set-state! test node :voter-id id))
+      (catch clojure.lang.ExceptionInfo e
+        (skip! (remote/error-message e))))))
 
 ;; What the operator does. Each function may be repeated after a failure.
 
@@ -92,7 +95,7 @@
   [test node]
   (c/with-node test node
     (db/start! (:db test) test node))
-  (gdb/set-state! test node :change nil, :out? false, :removed? false))
+  (gdb/set-state! test node :change nil, :out? false, :removed? false, :voter-id nil))
 
 (defn- add!
   [test node seconds]
@@ -130,8 +133,8 @@
         (gdb/set-state! test node :waiting? true))))
 
 (defn- wipe!
-  [test node node-id start]
-  (gdb/set-state! test node :change :replace, :out? true, :lost-id node-id)
+  [test node start]
+  (gdb/set-state! test node :change :replace, :out? true)
   (c/with-node test node
     (db/kill! (:db test) test node)
     (gdb/wipe! test node)
@@ -157,7 +160,7 @@
   (require-replaceable! test node)
   (c/on-nodes test reconnect!)
   (let [others  (members test)
-        lost-id (:lost-id (gdb/state test node))]
+        lost-id (:voter-id (gdb/state test node))]
     ;; A command that timed out may have succeeded. It is then refused if the node runs.
     (cluster/retry seconds
                    #(when (contains? #{nil lost-id} (cluster/node-id test others node seconds))
@@ -207,13 +210,13 @@
 
 (defn- wipe-step!
   [test {{preferred :first, start :start} :value, :as op}]
-  (let [node-ids (await-settled! test (step/timeout-s op))
-        node     (choose test preferred (running-members test))]
-    (when (< (count (members test)) min-voters-to-wipe)
-      (skip! "the other voters would be no majority"))
+  (await-settled! test (step/timeout-s op))
+  (when (< (count (members test)) min-voters-to-wipe)
+    (skip! "the other voters would be no majority"))
+  (let [node (choose test preferred (running-members test))]
     (step/attempt (assoc op :value [node])
                   (fn []
-                    (wipe! test node (node-ids node) start)
+                    (wipe! test node start)
                     nil))))
 
 (defn- finish!
@@ -226,7 +229,7 @@
     (cluster/await-voters! test (members test) seconds)
     (add! test node seconds)))
 
-;; The founding
+;; The rest of the run
 
 (defn- planned?
   [{:keys [schedule]}]
@@ -238,6 +241,22 @@
   (when (planned? opts)
     {:type :info, :f :found-alone, :value (vec (rest (:nodes opts)))}))
 
+(def ^:private steps
+  {:found-alone  (constantly nil)
+   :add-node     add-step!
+   :remove-node  remove-step!
+   :wipe-node    wipe-step!
+   :replace-node replace-step!})
+
+(defn aim-at-member
+  "The value for another nemesis's step. If it names only nodes outside the cluster,
+  it would have no effect, so the next member takes the place of the first."
+  [test f value]
+  (let [named (filter (set (:nodes test)) (tree-seq coll? seq value))]
+    (if (and (planned? test) (not (steps f)) (seq named) (every? (set (outsiders test)) named))
+      (walk/postwalk-replace {(first named) (choose test (first named) (members test))} value)
+      value)))
+
 (defn- setup-node!
   [{[founder] :nodes, :as test} node]
   (if (= founder node)
@@ -247,11 +266,7 @@
 
 (defn package
   [opts]
-  (cond-> {:steps         {:found-alone  (constantly nil)
-                           :add-node     add-step!
-                           :remove-node  remove-step!
-                           :wipe-node    wipe-step!
-                           :replace-node replace-step!}
+  (cond-> {:steps         steps
            :teardown-node reconnect!
            :perf          #{(faults/plot-style :remove-node "#A0E9B4")
                             (faults/plot-style :wipe-node "#E9A0D8")}}

@@ -121,6 +121,14 @@
       (is (= ["remove n2"] (actions)))
       (is (= [["n2"] nil] (outcome test :remove-node {:size 2, :first "n3"}))))))
 
+(deftest another-fault-hits-at-least-one-member
+  (with-cluster
+    (fn [test _ _]
+      (is (= [["n1"] nil] (outcome test :kill ["n2"])))
+      (let [aim (partial reconfigure/aim-at-member test :start-partition)]
+        (is (= {:cut [:halves ["n1" "n3"]]} (aim {:cut [:halves ["n2" "n3"]]})))
+        (is (= {:cut [:halves ["n2" "n1"]]} (aim {:cut [:halves ["n2" "n1"]]})))))))
+
 (deftest healing-finishes-the-open-change-and-adds-all-nodes
   (with-three-members
     (fn [test actions exit]
