@@ -80,6 +80,13 @@ fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) 
     outcome.map_or_else(|failure| failure.report(json, err), |()| Exit::Done.into())
 }
 
+/// Runs a parsed command line on the caller's runtime. The simulation of the server is its only user.
+pub async fn run_parsed(cli: Cli, out: &mut dyn Write, err: &mut dyn Write) -> ExitCode {
+    let json = cli.global.json;
+    let outcome = execute(cli, false, out).await;
+    outcome.map_or_else(|failure| failure.report(json, err), |()| Exit::Done.into())
+}
+
 fn client(global: &Global) -> Result<Client, Failure> {
     let invalid = |error: Error| Failure::Usage(error.message);
     let Global { tls_ca, tls_cert, tls_key, token_file, .. } = global;

@@ -97,7 +97,11 @@ impl Backup {
         file.and_then(Backup::read_from).map_err(|problem| format!("{}: {problem}", path.display()))
     }
 
-    fn read_from(mut input: impl Read) -> Result<Self, String> {
+    /// Like [`Backup::read`], from any source.
+    ///
+    /// # Errors
+    /// A one-line description of the problem.
+    pub fn read_from(mut input: impl Read) -> Result<Self, String> {
         let mut bytes = Vec::new();
         // Read only the header first, because input that is not a backup may be endless.
         input.by_ref().take(LONGEST_HEAD as u64).read_to_end(&mut bytes).map_err(|error| error.to_string())?;

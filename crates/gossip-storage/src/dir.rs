@@ -65,8 +65,8 @@ impl fmt::Display for DataDir {
 ///
 /// # Errors
 /// There is not enough free space.
-pub fn check_room(folder: &Path, needed: u64) -> Result<(), StoreError> {
-    DataDir::from(folder).check_room(needed)
+pub fn check_room(folder: impl Into<DataDir>, needed: u64) -> Result<(), StoreError> {
+    folder.into().check_room(needed)
 }
 
 impl DataDir {
@@ -146,7 +146,7 @@ impl DataDir {
                 file.sync()
             });
             if let Err(error) = marked {
-                tracing::error!(%error, "cannot record the failed sync: empty the data folder before the next start");
+                tracing::error!(%error, "cannot record the failed sync: replace this node, or reboot before its next start");
             }
         })
     }

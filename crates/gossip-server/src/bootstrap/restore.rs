@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use gossip_common::data_folder::check_not_node_file;
+use gossip_core::consensus::{Member, Members};
 use gossip_core::mutants::Planted;
-use gossip_storage::{Disk, Identity, check_room, clear, look};
+use gossip_storage::{DataDir, Disk, Identity, check_room, clear, look};
 
 use crate::backup::{Backup, UNKNOWN_CLUSTER, newest, summary};
 use crate::cluster::founding::Founding;
@@ -29,57 +30,86 @@ const STEP: u64 = 1 << 32;
 pub fn restore(args: Restore) -> Result<(), Exit> {
     let Restore { files, data, id, peers, times } = args;
     check_node_name("--id", &id).map_err(|e| Exit::Config(e.to_string()))?;
-    let (members, own) = founders(&id, &peers).map_err(|e| Exit::Config(e.to_string()))?;
-
-    let not_empty = |node: &str| {
-        Exit::Config(format!("data folder {} belongs to node {node}: a restore needs an empty one", data.display()))
-    };
     check_not_node_file(&data).map_err(|problem| Exit::Config(format!("--data: {problem}")))?;
-    let earlier = look(&data)?;
-    if let Some(found) =
-        earlier.as_ref().filter(|found| !found.restored || found.node != id || !found.peer_folders.is_empty())
-    {
-        return Err(not_empty(&found.node));
-    }
+    let target = Target::new(DataDir::from(&data), &id, &peers)?;
 
     let file = choose(&files).map_err(Exit::Config)?;
     let backup = Backup::read(file).map_err(Exit::Config)?;
     let summary = summary(&backup.head);
 
-    let is_first = members.nodes.iter().all(|member| member.id >= own.id);
-    // A restored cluster has no fence offset, so its own fences must exceed the original's sums.
-    let highest_fence = backup.head.index.saturating_add(backup.head.fence_offset);
-    let index = is_first.then(|| first_index(highest_fence, times, SystemTime::now())).transpose()?;
-    let founding = Founding::after(&members, backup, index);
-    let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
-
-    check_room(&data, founding.record.data.len() as u64)?;
     // Before the first write, because an interrupted restore leaves files too.
     if let Some(warning) = ownership_warning(&data) {
         let _ = writeln!(std::io::stderr(), "gossip-worker: warning: {warning}");
     }
-
-    let alone = members.nodes.len() == 1;
-    let identity = Identity::restored(founding.cluster, id.clone(), own.id, founding.description, alone);
-    let identity = match earlier {
-        // Other founding members may already have recorded this folder, so it keeps its identity.
-        Some(found) if found.stored && found.cluster == identity.cluster => found,
-        Some(found) if found.stored => return Err(not_empty(&id)),
-        Some(_) => clear(&data).map(|()| identity)?,
-        None => identity,
-    };
-
-    let mut opened = Disk::open(&data, identity, Planted::NONE)?;
-    if opened.recovered.hard_state.term > 0 {
-        return Err(not_empty(&id));
-    }
-    opened.disk.found(&founding.record)?;
+    target.write(backup, file, times)?;
 
     if files.len() > 1 {
         print(&format!("{} is the newest backup", file.display()));
     }
     print(&format!("{}: {id} was restored with {summary}", data.display()));
     Ok(())
+}
+
+/// A founder's folder, which is empty or has an earlier attempt of this restore.
+#[derive(Debug)]
+pub struct Target {
+    dir: DataDir,
+    members: Members,
+    own: Member,
+    earlier: Option<Identity>,
+}
+
+impl Target {
+    /// Checks the folder of the founder `id`, and changes nothing.
+    ///
+    /// # Errors
+    /// The arguments or the folder are not usable.
+    pub fn new(dir: DataDir, id: &str, peers: &str) -> Result<Self, Exit> {
+        let (members, own) = founders(id, peers).map_err(|e| Exit::Config(e.to_string()))?;
+        let earlier = look(dir.clone())?;
+        let is_in_use = |found: &&Identity| !found.restored || found.node != id || !found.peer_folders.is_empty();
+        if let Some(found) = earlier.as_ref().filter(is_in_use) {
+            return Err(not_empty(&dir, &found.node));
+        }
+        Ok(Target { dir, members, own, earlier })
+    }
+
+    /// Writes the founder's identity and first state. Errors name `file` as the backup's source.
+    ///
+    /// # Errors
+    /// The backup or the folder is not usable.
+    pub fn write(self, backup: Backup, file: &Path, times: Option<u64>) -> Result<(), Exit> {
+        let Target { dir, members, own, earlier } = self;
+        let is_first = members.nodes.iter().all(|member| member.id >= own.id);
+        // A restored cluster has no fence offset, so its own fences must exceed the original's sums.
+        let highest_fence = backup.head.index.saturating_add(backup.head.fence_offset);
+        let index = is_first.then(|| first_index(highest_fence, times, SystemTime::now())).transpose()?;
+        let founding = Founding::after(&members, backup, index);
+        let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
+        check_room(dir.clone(), founding.record.data.len() as u64)?;
+
+        let alone = members.nodes.len() == 1;
+        let identity = Identity::restored(founding.cluster, own.name.clone(), own.id, founding.description, alone);
+        let identity = match earlier {
+            // Other founding members may already have recorded this folder, so it keeps its identity.
+            Some(found) if found.stored && found.cluster == identity.cluster => found,
+            Some(found) if found.stored => return Err(not_empty(&dir, &own.name)),
+            Some(_) => clear(dir.clone()).map(|()| identity)?,
+            None => identity,
+        };
+
+        let mut opened = Disk::open(dir.clone(), identity, Planted::NONE)?;
+        if opened.recovered.hard_state.term > 0 {
+            return Err(not_empty(&dir, &own.name));
+        }
+        Ok(opened.disk.found(&founding.record)?)
+    }
+}
+
+fn not_empty(dir: &DataDir, node: &str) -> Exit {
+    Exit::Config(format!(
+        "data folder {dir} belongs to node {node}: a restore needs an empty one, so move this one aside"
+    ))
 }
 
 /// Says what to do if root writes into another user's folder. That user's node could not open the new files.

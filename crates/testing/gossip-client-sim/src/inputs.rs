@@ -27,6 +27,9 @@ pub(crate) struct InputArgs {
     /// The number of nodes [default: that of the run, 3 for a file alone, or chosen by the seed]
     #[arg(long, global = true)]
     nodes: Option<usize>,
+    /// Let every seed grow, shrink, restore and replace its cluster [default: a quarter of the seeds]
+    #[arg(long, global = true, conflicts_with_all = ["schedule", "nodes"])]
+    lifecycle: bool,
     /// Plant this bug in the nodes [default: that of the run]
     #[arg(long, global = true, value_name = "NAME")]
     mutant: Option<String>,
@@ -36,6 +39,7 @@ pub(crate) struct InputArgs {
 pub(crate) struct Inputs {
     pub(crate) schedule: Option<Schedule>,
     pub(crate) nodes: Option<usize>,
+    pub(crate) lifecycle: bool,
     pub(crate) mutant: Option<String>,
     /// The planted bug, and how the simulation differs from the stored run.
     pub(crate) notes: Vec<String>,
@@ -45,7 +49,9 @@ pub(crate) struct Inputs {
 
 impl InputArgs {
     pub(crate) fn read(self) -> Result<Inputs> {
-        let mut inputs = Inputs { nodes: self.nodes, mutant: self.mutant, ..Inputs::default() };
+        let mut inputs =
+            Inputs { nodes: self.nodes, lifecycle: self.lifecycle, mutant: self.mutant, ..Inputs::default() };
+        inputs.arguments.extend(self.lifecycle.then(|| "--lifecycle".into()));
         if let Some(nodes) = self.nodes {
             ensure!(matches!(nodes, 1 | 3 | 5), "--nodes {nodes}: a cluster has 1, 3 or 5 nodes");
             inputs.arguments.extend(["--nodes".into(), nodes.to_string()]);
@@ -138,6 +144,7 @@ fn why_unplayable(action: &Action) -> Option<&'static str> {
     match action {
         Action::Upgrade(_) | Action::Downgrade(_) => Some("the simulation has only one build"),
         Action::Custom(_) => Some("it is written in Clojure"),
+        Action::Reconfigure(_) => Some("the simulation draws its own changes of the members with --lifecycle"),
         _ => None,
     }
 }

@@ -1,12 +1,13 @@
 //! Runs the real server and the real client under `turmoil`, so that a seed repeats exactly.
 //!
 //! A seed selects a `scenario`. The `operator` starts the `load` and the `nemesis` in the simulated `world`. Then
-//! `checks` compares the clients' `record` with the log.
+//! `checks` compares the clients' `record` with the log. In some seeds, `lifecycle` also changes the cluster itself.
 
 #![cfg(feature = "simulation")]
 
 mod checks;
 mod inputs;
+mod lifecycle;
 mod load;
 mod nemesis;
 mod operator;

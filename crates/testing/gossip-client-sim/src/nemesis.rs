@@ -92,7 +92,7 @@ impl<'a> Nemesis<'a> {
         self.start(None);
     }
 
-    async fn step(&mut self, mut action: Action) {
+    pub(crate) async fn step(&mut self, mut action: Action) {
         let f = action.f();
         if starts(f, &Effect::DISCONNECTING) {
             self.points.await_exchange().await;
@@ -169,7 +169,9 @@ impl<'a> Nemesis<'a> {
             Action::ResetClock => nodes::all().for_each(|node| NodeClock::with(node, |clock| clock.set_skew(NO_SKEW))),
             Action::Shrink(target) | Action::DamageDisk(target, _) => return self.remove(target.node(), action).await,
             Action::Grow => return Ok(names(&members::grow(self.client, STEP_TIMEOUT).await)),
-            Action::Upgrade(_) | Action::Downgrade(_) | Action::Custom(_) => unreachable!("no scenario has this step"),
+            Action::Upgrade(_) | Action::Downgrade(_) | Action::Custom(_) | Action::Reconfigure(_) => {
+                unreachable!("no scenario has this step")
+            }
         }
         Ok(edn(&action.value()))
     }

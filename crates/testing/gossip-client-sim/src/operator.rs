@@ -1,7 +1,7 @@
 //! The phases of a seed: load under faults, recovery, and the checks of a cluster at rest.
 
 mod experiments;
-mod replicas;
+pub(crate) mod replicas;
 
 use std::rc::Rc;
 
@@ -16,6 +16,7 @@ use gossip_harness::coverage::Coverage;
 use gossip_harness::quiet::{self, Samples};
 use gossip_harness::schedule::node_name;
 use gossip_harness::workload::{Caller, Duplicates, NodeAddress, Start, Watcher};
+use tokio::task::JoinHandle;
 
 use crate::load::shared::Shared;
 use crate::load::{limits, pool, readers, stubs};
@@ -24,9 +25,10 @@ use crate::scenario::{Extra, START};
 use crate::world::findings::{Checked, Finding, count, ensure, violation};
 use crate::world::hosts::Host;
 use crate::world::log::LOG;
+use crate::world::nodes::{self, Flags, Node};
 use crate::world::sockets::{ACTIVITY, Activity};
 use crate::world::time::{Millis, duration, now, sleep_until, wait_for};
-use crate::world::{nodes, sockets, stress};
+use crate::world::{sockets, stress};
 
 /// The bounds of guarantees S6 and G1.
 const RECOVERY: Millis = 60_000;
@@ -43,17 +45,18 @@ const WATCHER: i64 = 1_000_000_000;
 /// An error is a violation after which the remaining checks would be meaningless.
 pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     Host::Operator.boot();
-    let client = Client::lazy(nodes::all().map(nodes::address).collect(), Options::default())?;
+    let founders: Vec<usize> = nodes::all().collect();
+    for &node in &founders {
+        nodes::install_founder(node, Flags { founders: founders.clone(), seeds: Vec::new() });
+        nodes::with(node, Node::start);
+    }
+    let client = connect_workers(&shared)?;
     sleep_until(START / 2).await;
     stress::enable(&shared.scenario.stresses);
     sleep_until(START).await;
     let watcher = tokio::spawn(watcher(&shared)?.run(shared.over.subscribe()));
     let contract = (shared.scenario.extra == Extra::Contract).then(|| start_contract(&shared)).transpose()?;
-    let load = tokio::task::spawn_local({
-        let shared = Rc::clone(&shared);
-        let client = client.clone();
-        async move { futures::join!(stubs::run(&shared, &client), limits::run(&shared, &client), readers::run(&shared)) }
-    });
+    let load = start_load(&shared, &client);
 
     let mut nemesis = Nemesis::new(&shared.scenario, &shared.recorder, &client);
     nemesis.run().await;
@@ -74,14 +77,12 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
         replicas::check(&client).await?;
     }
     recovery?;
-    let is_idle = || shared.busy_workers.get() == 0 && load.is_finished() && watcher.is_finished();
-    ensure(wait_for(RECOVERY, is_idle).await, S6, || "the clients did not finish".into())?;
+    await_clients(&shared, || load.is_finished() && watcher.is_finished()).await?;
 
     // Waiting for the nodes' keepalive would double the cost of a seed, so only some do.
     if shared.scenario.experiment.is_some() {
         await_keepalive().await?;
     }
-    sockets::reset_dead();
     check_rest().await?;
     let (_, duplicates) = watcher.await?.settle(duration(CONVERGENCE)).await;
     duplicates.into_iter().for_each(|duplicate| violation(G1, duplicate));
@@ -89,7 +90,29 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     if let Some(experiment) = shared.scenario.experiment {
         experiments::run(experiment).await?;
     }
+    shared.is_complete.set(true);
     Ok(())
+}
+
+/// Gives the workers the members' addresses, and returns the operator's own client.
+pub(crate) fn connect_workers(shared: &Shared) -> Result<Client> {
+    let endpoints = shared.endpoints.get_or_init(|| nodes::addresses(&nodes::cluster()));
+    Ok(Client::lazy(endpoints.clone(), Options::default())?)
+}
+
+/// Starts the load that runs on the operator's machine.
+pub(crate) fn start_load(shared: &Rc<Shared>, client: &Client) -> JoinHandle<()> {
+    let shared = Rc::clone(shared);
+    let client = client.clone();
+    tokio::task::spawn_local(async move {
+        futures::join!(stubs::run(&shared, &client), limits::run(&shared, &client), readers::run(&shared));
+    })
+}
+
+/// Waits for the workers, and for the operator's own clients.
+pub(crate) async fn await_clients(shared: &Shared, are_finished: impl Fn() -> bool) -> Checked {
+    let is_idle = || shared.busy_workers.get() == 0 && are_finished();
+    ensure(wait_for(RECOVERY, is_idle).await, S6, || "the clients did not finish".into())
 }
 
 fn addresses() -> Vec<NodeAddress> {
@@ -160,22 +183,24 @@ fn check_retries(from: Millis) -> Checked {
 }
 
 /// Applies the rules of the quiet phase.
-async fn check_rest() -> Result<()> {
-    let sample = |node| {
+pub(crate) async fn check_rest() -> Result<()> {
+    sockets::reset_dead();
+    let members = nodes::cluster();
+    let sample = |&node: &usize| {
         let metrics = nodes::with(node, |node| node.metrics());
         format!("{metrics}{} {}\n", quiet::OPEN_FILES, sockets::open_count(Host::Node(node)))
     };
-    let names: Vec<String> = nodes::all().map(node_name).collect();
+    let names: Vec<String> = members.iter().copied().map(node_name).collect();
     let mut found = Vec::new();
     for _ in 0..quiet::TRIES {
         let from = now();
         ACTIVITY.take();
-        let before: Vec<String> = nodes::all().map(sample).collect();
+        let before: Vec<String> = members.iter().map(sample).collect();
         tokio::time::sleep(quiet::INTERVAL).await;
-        let after: Vec<String> = nodes::all().map(sample).collect();
-        let samples = |node: usize| Samples { node: &names[node], before: &before[node], after: &after[node] };
+        let after: Vec<String> = members.iter().map(sample).collect();
+        let samples = |at: usize| Samples { node: &names[at], before: &before[at], after: &after[at] };
 
-        let broken = quiet::violations(&Vec::from_iter(nodes::all().map(samples)), IDLE_CLIENTS)?;
+        let broken = quiet::violations(&Vec::from_iter((0..members.len()).map(samples)), IDLE_CLIENTS)?;
         found =
             broken.into_iter().map(|broken| Finding::new("quiet", broken)).chain(check_retries(from).err()).collect();
         if found.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::Parser;
 use gossip_harness::cluster::Tuning;
 use gossip_harness::rng::Stream;
 use gossip_harness::schedule::{Action, LinkFault, Nemesis, Planner, Schedule, Shape, node_name};
@@ -10,7 +10,7 @@ use gossip_worker::config::{Cli, Settings};
 
 use crate::inputs::Inputs;
 use crate::world::hosts::WORKERS;
-use crate::world::nodes::{self, FIRST_PORT, Membership};
+use crate::world::nodes::{self, FIRST_PORT};
 use crate::world::stress::{self, Stress};
 use crate::world::time::Millis;
 
@@ -25,8 +25,13 @@ const LOW_DISK_TAIL: Millis = 7_000;
 /// The size of each memory budget with [`Extra::Floods`].
 pub(crate) const SMALL_BUDGET: u32 = 256 << 10;
 
+/// The machines of a seed with [`Extra::Lifecycle`].
+const MACHINES: usize = 7;
+/// The longest time that one cluster of such a seed usually has load.
+const LIFETIME: Millis = 40_000;
+
 /// No real folder can have this path, so code that bypasses the simulated disk fails.
-const DATA: &str = "/dev/null/data";
+pub(crate) const DATA: &str = "/dev/null/data";
 
 /// The part of a seed that runs beside the workers. These exclude each other, because the contract load's model knows
 /// neither addresses that change nor the limits of a machine.
@@ -41,6 +46,8 @@ pub(crate) enum Extra {
     LowDisk,
     /// Clients exhaust the memory for requests, and the connections.
     Floods,
+    /// The operator founds, changes and restores the cluster. Its steps choose the faults, instead of a schedule.
+    Lifecycle,
 }
 
 /// A load that follows the others, on the recovered cluster.
@@ -58,7 +65,10 @@ const EXPERIMENTS: [Experiment; 4] =
 #[derive(Debug)]
 pub(crate) struct Scenario {
     pub(crate) seed: u64,
+    /// The number of machines. Only with [`Extra::Lifecycle`], some are not in the cluster.
     pub(crate) nodes: usize,
+    /// The number of clusters that follow each other. Each has a history of its own.
+    pub(crate) clusters: usize,
     pub(crate) schedule: Schedule,
     pub(crate) stresses: Vec<Stress>,
     /// The time of [`Stress::Pause`].
@@ -75,6 +85,27 @@ pub(crate) struct Scenario {
 
 impl Scenario {
     pub(crate) fn new(seed: u64, inputs: &Inputs) -> Self {
+        let mut random = Stream::new(seed, "lifecycle");
+        let is_drawn = random.chance(25) && inputs.nodes.is_none();
+        let scenario = Scenario::with_fixed_members(seed, inputs);
+        if !is_drawn && !inputs.lifecycle {
+            return scenario;
+        }
+
+        let clusters = *random.pick(&[1, 2, 2, 3]);
+        let no_faults = Shape { nodes: MACHINES, workers: WORKERS, time_limit_ms: LIFETIME, lease_ms: 1_500 };
+        Scenario {
+            nodes: MACHINES,
+            clusters,
+            schedule: Planner::default().build(Nemesis::None, seed, no_faults),
+            experiment: None,
+            end: START + LIFETIME * clusters as Millis,
+            extra: Extra::Lifecycle,
+            ..scenario
+        }
+    }
+
+    fn with_fixed_members(seed: u64, inputs: &Inputs) -> Self {
         use Extra::{Contract, Floods, LowDisk, Moves, Pool};
         let mut random = Stream::new(seed, "scenario");
         let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 3, 3, 3, 3, 3, 5]));
@@ -98,7 +129,20 @@ impl Scenario {
         let has_experiment = random.chance(20) && nodes > 1 && extra != LowDisk;
         let experiment = has_experiment.then(|| *random.pick(&EXPERIMENTS));
         let mutant = inputs.mutant.clone();
-        Scenario { seed, nodes, schedule, stresses, pause, experiment, end, extra, forwards, snapshot_entries, mutant }
+        Scenario {
+            seed,
+            nodes,
+            clusters: 1,
+            schedule,
+            stresses,
+            pause,
+            experiment,
+            end,
+            extra,
+            forwards,
+            snapshot_entries,
+            mutant,
+        }
     }
 
     /// The first line of the trace.
@@ -110,7 +154,7 @@ impl Scenario {
     /// The settings with which a node starts now.
     pub(crate) fn settings(&self, node: usize) -> Settings {
         let port = nodes::with(node, |node| node.port);
-        let has_rejoined = nodes::with(node, |node| node.membership == Membership::Rejoined);
+        let nodes::Flags { founders, seeds } = nodes::with(node, |node| node.flags.clone());
         let mut flags = vec![
             "gossip-worker".to_owned(),
             format!("--id={}", node_name(node)),
@@ -124,21 +168,19 @@ impl Scenario {
             format!("--tuning={}", Tuning::draw(self.seed).variable),
         ];
 
-        if has_rejoined {
-            let others: Vec<String> = nodes::all().filter(|other| *other != node).map(nodes::address).collect();
-            flags.push(format!("--join={}", others.join(",")));
-        } else {
-            let founders: Vec<String> =
-                nodes::all().map(node_name).map(|name| format!("{name}={name}:{FIRST_PORT}")).collect();
-            flags.push(format!("--peers={}", founders.join(",")));
+        if !founders.is_empty() {
+            flags.push(format!("--peers={}", peers_flag(&founders)));
         }
-        if has_rejoined || port != FIRST_PORT {
+        if !seeds.is_empty() {
+            flags.push(format!("--join={}", nodes::addresses(&seeds).join(",")));
+        }
+        if founders.is_empty() || port != FIRST_PORT {
             flags.push(format!("--advertise={}", nodes::address(node)));
         }
         flags.extend(self.forwards.then(|| "--forward-writes".into()));
         flags.extend(self.mutant.iter().map(|mutant| format!("--mutant={mutant}")));
 
-        let mut settings = parse(flags);
+        let mut settings = parse::<Cli>(flags).node.settings().expect("the simulation's flags are valid");
         // The flags allow no values that are this small.
         settings.group.snapshot_entries = self.snapshot_entries;
         settings.group.keep_entries = settings.group.keep_entries.min(self.snapshot_entries / 2);
@@ -149,11 +191,16 @@ impl Scenario {
     }
 }
 
-/// Ignores the environment, which must not affect a seed.
-fn parse(flags: Vec<String>) -> Settings {
-    let matches = Cli::command().mut_args(|flag| flag.env(None)).get_matches_from(flags);
-    let command = Cli::from_arg_matches(&matches).expect("the flags were parsed");
-    command.node.settings().expect("the simulation's flags are valid")
+/// The value of `--peers`.
+pub(crate) fn peers_flag(founders: &[usize]) -> String {
+    let names = founders.iter().copied().map(node_name);
+    names.map(|name| format!("{name}={name}:{FIRST_PORT}")).collect::<Vec<_>>().join(",")
+}
+
+/// Parses a command line. Ignores the environment, which must not affect a seed.
+pub(crate) fn parse<Command: Parser>(words: Vec<String>) -> Command {
+    let matches = Command::command().mut_args(|flag| flag.env(None)).get_matches_from(words);
+    Command::from_arg_matches(&matches).expect("the flags were parsed")
 }
 
 fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra) -> Schedule {

@@ -112,9 +112,9 @@ impl Sweep<'_> {
             return if failures.contains(&VIOLATION) { VIOLATION } else { UNKNOWN };
         }
         coverage.iter().for_each(|(event, count)| stdout::line(format_args!("{count:>9} {event}")));
-        // A given schedule, or a single node, cannot reach every event.
-        let reaches_all = self.inputs.schedule.is_none() && self.inputs.nodes != Some(1);
-        let is_required = |event: &str| reaches_all || event.starts_with("faults");
+        // A given schedule, a single node or one kind of seed cannot reach every event.
+        let reaches_all = self.inputs.schedule.is_none() && self.inputs.nodes != Some(1) && !self.inputs.lifecycle;
+        let is_required = |event: &str| reaches_all || event.starts_with("faults") || event.starts_with("lifecycle");
         if let Some((event, _)) = coverage.iter().find(|(event, count)| **count == 0 && is_required(event)) {
             stdout::line(format_args!("UNKNOWN {seeds} had no event `{event}`; run more seeds"));
             return UNKNOWN;

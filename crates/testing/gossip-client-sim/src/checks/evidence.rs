@@ -21,6 +21,7 @@ pub(crate) struct Evidence {
     pub(crate) record: Record,
     pub(crate) log: Log,
     pub(crate) conditions: Conditions,
+    pub(crate) fence_floor: u64,
     pub(crate) end: Millis,
     /// Whether all phases ran. Otherwise the record lacks the holds and watches that were in progress.
     pub(crate) is_complete: bool,

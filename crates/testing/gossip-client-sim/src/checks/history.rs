@@ -30,7 +30,7 @@ struct Builder {
 }
 
 /// Adds the workers' calls to `lines`.
-pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -> Vec<Line> {
+pub(super) fn build(Evidence { record, log, fence_floor, .. }: &Evidence, lines: Vec<Line>) -> Vec<Line> {
     let mut builder = Builder { lines, ..Builder::default() };
     let successes = record.calls.iter().filter_map(|call| call.end.as_ref()).filter(|end| end.outcome.is_ok());
     let heard: BTreeSet<u64> = successes.filter_map(|end| Some(end.place?.effect_index)).collect();
@@ -54,6 +54,13 @@ pub(super) fn build(Evidence { record, log, .. }: &Evidence, lines: Vec<Line>) -
     let of_guards = record.holds.iter().filter(|hold| hold.lease.worker.ends_with("-guard"));
     of_guards.for_each(|hold| builder.add_section(hold));
     builder.lines.sort_by_key(|line| line.time);
+
+    // The checker's model begins with an empty cluster, whose fences begin at 0.
+    for line in &mut builder.lines {
+        if let Some(&Value::Int(fence)) = line.value.get("fence") {
+            line.value = line.value.clone().with("fence", number((fence as u64).saturating_sub(*fence_floor)));
+        }
+    }
     history::number(&mut builder.lines);
     builder.lines
 }

@@ -18,7 +18,7 @@ pub(crate) async fn run(shared: &Shared, client: &Client) {
     match shared.scenario.extra {
         Extra::LowDisk => fill_disks(shared).await,
         Extra::Floods => flood_memory(shared, &client.for_tenant(FLOODING_TENANT)).await,
-        Extra::Contract | Extra::Pool | Extra::Moves => {}
+        Extra::Contract | Extra::Pool | Extra::Moves | Extra::Lifecycle => {}
     }
 }
 

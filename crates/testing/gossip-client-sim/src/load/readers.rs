@@ -17,7 +17,7 @@ use crate::record::RECORDED_TENANT;
 use crate::scenario::Extra;
 use crate::world::findings::{Checked, ensure};
 use crate::world::nodes;
-use crate::world::random::{chance, index, within};
+use crate::world::random::{chance, pick, within};
 use crate::world::stress::Stress;
 use crate::world::time::sleep;
 
@@ -52,7 +52,7 @@ impl Source {
 async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Source) -> Option<Checked>) {
     while Stress::SlowReaders.is_on() {
         shared.rest(within(100, 2_000)).await;
-        let node = index(shared.scenario.nodes);
+        let node = pick(&nodes::cluster());
         if let Some(Some(Err(finding))) = shared.until_over(read(shared, Source::connect(node))).await {
             finding.on_node(node).report();
         }

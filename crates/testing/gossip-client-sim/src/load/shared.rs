@@ -1,7 +1,8 @@
-//! The state that all clients of a seed share.
+//! The state that all clients of one cluster share.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use gossip_harness::recorder::Recorder;
 use tokio::sync::watch;
@@ -14,12 +15,22 @@ use crate::world::stress::Stress;
 use crate::world::time::{Millis, now, sleep, wait_for};
 
 pub(crate) struct Shared {
-    pub(crate) scenario: Scenario,
+    pub(crate) scenario: Rc<Scenario>,
+    /// The number of earlier clusters in this seed.
+    pub(super) cluster: usize,
+    /// The fence from which a restored cluster continues.
+    pub(crate) fence_floor: Cell<u64>,
+    /// The founders' addresses, once the load may begin.
+    pub(crate) endpoints: OnceCell<Vec<String>>,
     pub(crate) record: RefCell<Record>,
     /// It has the steps of the nemesis, and the nodes' reports about themselves.
     pub(crate) recorder: Recorder,
     /// Once this is true, no new work starts.
     pub(crate) over: watch::Sender<bool>,
+    /// No new work starts while this is true.
+    pub(crate) is_idle: Cell<bool>,
+    /// The operator has finished with this cluster.
+    pub(crate) is_complete: Cell<bool>,
     pub(crate) busy_workers: Cell<usize>,
     /// The run that was started last.
     pub(super) current_run: RefCell<Option<String>>,
@@ -28,9 +39,14 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(scenario: Scenario) -> Self {
+    pub(crate) fn new(scenario: Rc<Scenario>, cluster: usize) -> Self {
         Shared {
             scenario,
+            cluster,
+            fence_floor: Cell::new(0),
+            endpoints: OnceCell::new(),
+            is_idle: Cell::new(false),
+            is_complete: Cell::new(false),
             record: RefCell::default(),
             recorder: Recorder::start(),
             over: watch::Sender::new(false),
@@ -55,6 +71,7 @@ impl Shared {
     /// calls, which look like an outage of the cluster.
     pub(super) async fn rest(&self, time: Millis) {
         sleep(time).await;
+        wait_for(Millis::MAX, || !self.is_idle.get()).await;
 
         let has_isolated_worker = || LINK_FAULTS.with_borrow(|faults| !faults.isolated.is_empty());
         if Stress::Pause.is_on() && self.scenario.pause.contains(&now()) && !has_isolated_worker() {

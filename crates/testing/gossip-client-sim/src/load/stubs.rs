@@ -19,7 +19,7 @@ use super::shared::Shared;
 use crate::record::{StubWatch, StubWrite};
 use crate::world::findings::{Finding, count};
 use crate::world::log::LOG;
-use crate::world::nodes;
+use crate::world::nodes::{self, Membership};
 use crate::world::random::within;
 use crate::world::time::now;
 
@@ -40,8 +40,10 @@ pub(crate) async fn run(shared: &Rc<Shared>, client: &Client) {
     let stubs: Vec<Stub> = nodes::all().map(connect).collect();
     let read_and_write = async |stub: &Stub| {
         while !shared.is_over() {
-            spawn_local(stub.clone().read());
-            spawn_local(stub.clone().write());
+            if stub.is_installed() {
+                spawn_local(stub.clone().read());
+                spawn_local(stub.clone().write());
+            }
             shared.rest(within(10, 1_200)).await;
         }
     };
@@ -51,9 +53,11 @@ pub(crate) async fn run(shared: &Rc<Shared>, client: &Client) {
 /// The last change of a run often reaches a node during a fault, or inside a snapshot.
 async fn watch_short_runs(shared: &Shared, client: &Client, stubs: &[Stub]) {
     let client = client.for_tenant(TENANT);
-    for run in (0..).map(|number| format!("watched-{number}")).take_while(|_| !shared.is_over()) {
+    for run in (0..).map(|number| format!("watched-{}-{number}", shared.cluster)).take_while(|_| !shared.is_over()) {
         if client.create_run(client.op_id(), &run, Vec::new()).await.is_ok() {
-            stubs.iter().for_each(|stub| drop(spawn_local(stub.clone().watch(run.clone()))));
+            for stub in stubs.iter().filter(|stub| stub.is_installed()) {
+                spawn_local(stub.clone().watch(run.clone()));
+            }
         }
         shared.rest(within(100, 1_000)).await;
         while client.cancel_run(client.op_id(), &run, "over").await.is_err_and(|error| error.is_passing()) {}
@@ -61,6 +65,10 @@ async fn watch_short_runs(shared: &Shared, client: &Client, stubs: &[Stub]) {
 }
 
 impl Stub {
+    fn is_installed(&self) -> bool {
+        nodes::with(self.node, |node| node.membership != Membership::Spare)
+    }
+
     /// A read must include every entry that any node had applied before.
     async fn read(mut self) {
         let newest = LOG.with_borrow(|log| log.entries.keys().next_back().copied().unwrap_or(0));
@@ -81,7 +89,7 @@ impl Stub {
         record.borrow_mut().stub_writes.push(StubWrite { node: self.node, op_id: op_id.get(), from: now(), end: None });
         let message = CreateRunRequest {
             tenant: TENANT.into(),
-            run: format!("written-{}", number / 2),
+            run: format!("written-{}-{}", self.shared.cluster, number / 2),
             op_id: op_id.to_string(),
             ..CreateRunRequest::default()
         };
@@ -90,7 +98,10 @@ impl Stub {
             request.metadata_mut().insert("gossip-forward", MetadataValue::from_static("1"));
         }
         let outcome = self.runs.create_run(request).await.map(drop).map_err(|error| ErrorDetail::from_status(&error));
-        record.borrow_mut().stub_writes[number].end = Some((now(), outcome));
+        // The record is empty once this cluster was checked.
+        if let Some(write) = record.borrow_mut().stub_writes.get_mut(number) {
+            write.end = Some((now(), outcome));
+        }
     }
 
     async fn watch(mut self, run: String) {
@@ -100,6 +111,8 @@ impl Stub {
         if let Ok(mut changes) = self.runs.watch_run(WatchRunRequest { tenant: TENANT.into(), run }).await {
             while let Ok(Some(_)) = changes.get_mut().message().await {}
         }
-        record.borrow_mut().stub_watches[number].to = Some(now());
+        if let Some(watch) = record.borrow_mut().stub_watches.get_mut(number) {
+            watch.to = Some(now());
+        }
     }
 }

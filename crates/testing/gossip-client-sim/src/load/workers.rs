@@ -14,9 +14,8 @@ use super::{locks, pool};
 use crate::record::{DEADLINE, HoldEnd, Watch, guard_name};
 use crate::scenario::START;
 use crate::world::hosts::Host;
-use crate::world::nodes;
 use crate::world::random::{chance, index, pick, within};
-use crate::world::time::{DriftingClock, Millis, duration, now, sleep, sleep_until};
+use crate::world::time::{DriftingClock, Millis, duration, now, sleep, sleep_until, wait_for};
 
 const SHARDS: usize = 3;
 const LEASES: [Millis; 4] = [1_500, 3_000, 6_000, 30_000];
@@ -27,14 +26,24 @@ struct Worker {
     caller: Caller,
 }
 
-/// Runs one worker. The first one also creates and cancels the runs.
-pub(crate) async fn work(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
+/// Runs one worker, with a new client for each cluster.
+pub(crate) async fn work(worker: usize, clusters: Vec<Rc<Shared>>) -> turmoil::Result {
     Host::Worker(worker).boot();
+    for shared in clusters {
+        wait_for(Millis::MAX, || shared.endpoints.get().is_some()).await;
+        work_in_cluster(worker, shared).await?;
+    }
+    std::future::pending().await
+}
+
+/// The first worker also creates and cancels the runs.
+async fn work_in_cluster(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
     // The drift margin allows 10 % between a worker's clock and a node's.
     let drift = if shared.scenario.schedule.has(|action| matches!(action, Action::Skew(_))) { 40_000 } else { 80_000 };
     let clock = DriftingClock { nanos_per_milli: pick(&[1_000_000 - drift, 1_000_000, 1_000_000 + drift]) };
-    let mut endpoints: Vec<String> = nodes::all().map(nodes::address).collect();
-    endpoints.rotate_left(index(shared.scenario.nodes));
+    let mut endpoints = shared.endpoints.get().expect("the cluster was founded").clone();
+    let first = index(endpoints.len());
+    endpoints.rotate_left(first);
     let client = Client::lazy(endpoints, Options { deadline: duration(DEADLINE), ..Options::default() }.clock(clock))?;
     // The record already has each lost lease.
     let client = client.on_warning(|_| {});
@@ -55,7 +64,8 @@ pub(crate) async fn work(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
     );
     shared.busy_workers.update(|busy| busy - 1);
     // The client still releases leases in the background.
-    std::future::pending().await
+    wait_for(Millis::MAX, || shared.is_complete.get()).await;
+    Ok(())
 }
 
 /// Names are unique across runs, because the checker compares the holders of a name.
@@ -82,7 +92,9 @@ impl Worker {
     async fn operate(&self) {
         let caller = &self.caller;
         let Caller { client, shared, .. } = caller;
-        for run in (0..).map(|number| format!("r{number}")).take_while(|_| !shared.is_over()) {
+        // A restored cluster still has the earlier runs.
+        let numbers = shared.cluster * 1_000..;
+        for run in numbers.map(|number| format!("r{number}")).take_while(|_| !shared.is_over()) {
             sleep(within(10, 300)).await;
             let create = (Mutation::CreateRun { metadata: [].into() }, 0);
             if caller.call(&run, create, async |op| client.create_run(op, &run, Vec::new()).await).await.is_err() {

@@ -4,13 +4,13 @@ use gossip_client::Client;
 use gossip_harness::schedule::node_name;
 use tokio::time::timeout;
 
-use crate::world::nodes::{self, Membership};
+use crate::world::nodes::{self, Flags, Membership};
 use crate::world::time::{Millis, duration, sleep};
 
 const RETRY_DELAY: Millis = 100;
 
 /// Returns whether an attempt succeeded within the limit.
-async fn retry(limit: Millis, attempt: impl AsyncFn() -> Option<()>) -> bool {
+pub(crate) async fn retry(limit: Millis, attempt: impl AsyncFn() -> Option<()>) -> bool {
     let attempts = async {
         while attempt().await.is_none() {
             sleep(RETRY_DELAY).await;
@@ -56,14 +56,25 @@ pub(crate) async fn grow(client: &Client, limit: Millis) -> Vec<usize> {
             shrink(client, node, limit).await;
         }
         if is(Membership::Removed) && change(client, node, true, limit).await {
-            nodes::with(node, |node| {
-                node.membership = Membership::Rejoined;
-                node.start();
-            });
+            start_joining(node);
             added.push(node);
         }
     }
     added
+}
+
+/// Starts a node that was added, with the other members in `--join`.
+pub(crate) fn start_joining(node: usize) {
+    let flags = Flags { founders: Vec::new(), seeds: others(node) };
+    nodes::with(node, |node| {
+        node.flags = flags;
+        node.membership = Membership::Member;
+        node.start();
+    });
+}
+
+pub(crate) fn others(node: usize) -> Vec<usize> {
+    nodes::cluster().into_iter().filter(|other| *other != node).collect()
 }
 
 /// Returns whether every node became a voter at its current address within the limit.
@@ -72,7 +83,7 @@ pub(crate) async fn await_voters(client: &Client, limit: Millis) -> bool {
         // Another node's list may be out of date.
         let members = client.pinned(&nodes::address(nodes::leader()?)).members().await.ok()?;
         let votes = |node| members.iter().any(|member| member.voter && member.address == nodes::address(node));
-        nodes::all().all(|node| votes(node) && nodes::with(node, |node| node.is_member())).then_some(())
+        nodes::cluster().into_iter().all(|node| votes(node) && nodes::with(node, |node| node.is_member())).then_some(())
     })
     .await
 }

@@ -11,8 +11,8 @@ use crate::world::time::{Millis, TICK, now, sleep, wait_for};
 const VERDICT_TIME: Millis = 20_000;
 
 /// The faults must have ended.
-pub(super) async fn check(client: &Client) -> Checked {
-    if nodes::all().any(reports_difference) {
+pub(crate) async fn check(client: &Client) -> Checked {
+    if nodes::cluster().into_iter().any(reports_difference) {
         return check_quarantine(client).await;
     }
     let comparison = client
@@ -21,7 +21,9 @@ pub(super) async fn check(client: &Client) -> Checked {
         .map_err(|error| Finding::new("digest", format!("cannot compare the nodes: {error}")))?;
     match comparison.agreement() {
         Agreement::Equal => await_agreement(client).await,
-        Agreement::Different if wait_for(VERDICT_TIME, || nodes::all().any(reports_difference)).await => {
+        Agreement::Different
+            if wait_for(VERDICT_TIME, || nodes::cluster().into_iter().any(reports_difference)).await =>
+        {
             check_quarantine(client).await
         }
         Agreement::Different => Err(Finding::new("unnoticed", format!("no node reports that {comparison}"))),
@@ -35,7 +37,7 @@ pub(super) fn reports_difference(node: usize) -> bool {
 
 async fn await_agreement(client: &Client) -> Checked {
     let deadline = now() + VERDICT_TIME;
-    for node in nodes::all() {
+    for node in nodes::cluster() {
         let name = node_name(node);
         loop {
             let members = client.pinned(&nodes::address(node)).members().await.unwrap_or_default();
@@ -53,7 +55,7 @@ async fn await_agreement(client: &Client) -> Checked {
 /// Always fails, because a difference is a violation even if the cluster has contained it.
 async fn check_quarantine(client: &Client) -> Checked {
     sleep(TICK).await;
-    let differing: Vec<usize> = nodes::all().filter(|node| reports_difference(*node)).collect();
+    let differing: Vec<usize> = nodes::cluster().into_iter().filter(|node| reports_difference(*node)).collect();
     for &node in &differing {
         let read = client.pinned(&nodes::address(node)).list_tenants(None, 1, Consistency::Stale).await;
         let leads = nodes::with(node, |node| node.gauge("gossip_raft_is_leader") == 1.0);

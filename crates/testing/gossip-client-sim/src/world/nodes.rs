@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use gossip_check::guarantees::Invariant::S8;
 use gossip_client::OpId;
 use gossip_core::consensus::{Persist, Recovered};
-use gossip_core::coordination::Command;
+use gossip_core::coordination::{Command, Stamp};
 use gossip_harness::schedule::node_name;
 use gossip_sim::durable::Durable;
 use gossip_sim::fs::SimFs;
@@ -24,7 +24,7 @@ use tonic::Status;
 use tonic::transport::Uri;
 use turmoil::Sim;
 
-use super::findings::violation;
+use super::findings::{Finding, violation};
 use super::hosts::{self, Host};
 use super::random::{bits, pick, within};
 use super::stress::Stress;
@@ -42,14 +42,27 @@ thread_local! {
     static NODES: RefCell<Vec<Node>> = RefCell::default();
 }
 
-/// The progress of a node's replacement.
+/// A machine's part in the cluster, as the operator knows it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Membership {
-    #[default]
-    Founder,
+    Member,
     Leaving,
+    /// It was removed, and will be added again.
     Removed,
-    Rejoined,
+    /// It has lost its disk, and `gossipctl replace` has not begun.
+    Lost,
+    Replacing,
+    #[default]
+    Spare,
+    /// It runs on the folder of a removed node, or of an earlier cluster.
+    Old,
+}
+
+/// The machines in `--peers` and in `--join`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Flags {
+    pub(crate) founders: Vec<usize>,
+    pub(crate) seeds: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -57,7 +70,10 @@ pub(crate) struct Node {
     pub(crate) disk: SimFs,
     durable: Durable,
     pub(crate) port: u16,
+    pub(crate) flags: Flags,
     pub(crate) membership: Membership,
+    /// Its last process has exited because the node was removed.
+    pub(crate) has_left: bool,
     /// The op id of its removal or addition, until that has succeeded.
     pub(crate) pending_change: Option<OpId>,
     pub(crate) process: Option<Process>,
@@ -82,7 +98,12 @@ pub(crate) struct Process {
 
 impl Node {
     pub(crate) fn is_member(&self) -> bool {
-        matches!(self.membership, Membership::Founder | Membership::Rejoined)
+        self.membership == Membership::Member
+    }
+
+    /// Whether it must neither serve nor lead.
+    pub(super) fn is_outside(&self) -> bool {
+        matches!(self.membership, Membership::Lost | Membership::Old)
     }
 
     /// Changes its port, unless it has yet to join. The cluster admits a node only at the address that was added.
@@ -104,7 +125,9 @@ impl Node {
     }
 
     pub(crate) fn start(&mut self) {
-        self.process = Some(Process { id: (now() + 1) << 20 | bits() >> 44, ..Process::default() });
+        let may_fail = self.is_outside() || self.membership == Membership::Replacing;
+        self.process = Some(Process { id: (now() + 1) << 20 | bits() >> 44, may_fail, ..Process::default() });
+        self.has_left = false;
         self.has_changed = true;
     }
 
@@ -150,12 +173,22 @@ pub(crate) fn all() -> std::ops::Range<usize> {
     0..NODES.with_borrow(Vec::len)
 }
 
+/// The members, including those that are being removed or replaced.
+pub(crate) fn cluster() -> Vec<usize> {
+    let is_unused = |node: &mut Node| matches!(node.membership, Membership::Spare | Membership::Old);
+    all().filter(|node| !with(*node, is_unused)).collect()
+}
+
 pub(crate) fn with<T>(node: usize, work: impl FnOnce(&mut Node) -> T) -> T {
     NODES.with_borrow_mut(|nodes| work(&mut nodes[node]))
 }
 
 pub(crate) fn address(node: usize) -> String {
     format!("{}:{}", node_name(node), with(node, |node| node.port))
+}
+
+pub(crate) fn addresses(nodes: &[usize]) -> Vec<String> {
+    nodes.iter().copied().map(address).collect()
 }
 
 pub(crate) fn is_up(node: usize) -> bool {
@@ -169,7 +202,7 @@ pub(crate) fn is_ready(node: usize) -> bool {
 /// The ready leader with the highest term.
 pub(crate) fn leader() -> Option<usize> {
     let leads = |node: &usize| is_ready(*node) && with(*node, |node| node.gauge("gossip_raft_is_leader") == 1.0);
-    all().filter(leads).max_by_key(|node| term(*node))
+    cluster().into_iter().filter(leads).max_by_key(|node| term(*node))
 }
 
 pub(crate) fn highest_term() -> u64 {
@@ -192,16 +225,24 @@ pub(crate) fn kill(node: usize) {
     });
 }
 
-/// Adds the nodes to the simulation, and starts them.
+/// Makes a machine a founder with an empty disk, but does not start it.
+pub(crate) fn install_founder(node: usize, flags: Flags) {
+    kill(node);
+    with(node, |node| {
+        node.replace_disk();
+        node.flags = flags;
+        node.membership = Membership::Member;
+    });
+}
+
+/// Adds the machines to the simulation.
 pub(crate) fn install<'a>(sim: &mut Sim<'a>, count: usize, settings: &'a dyn Fn(usize) -> Settings) {
     gossip_worker::MACHINE.get_or_init(|| &CurrentMachine);
     gossip_tls::tcp::CONNECT.get_or_init(|| connect);
-    gossip_core::coordination::OBSERVER.get_or_init(|| log::record_entry);
+    gossip_core::coordination::OBSERVER.get_or_init(|| record_entry);
     NODES.set((0..count).map(|_| Node { port: FIRST_PORT, ..Node::default() }).collect());
     for node in all() {
         sim.host(node_name(node), move || run_process(node, is_up(node).then(|| settings(node))));
-        with(node, Node::replace_disk);
-        with(node, Node::start);
     }
 }
 
@@ -210,6 +251,10 @@ pub(crate) fn step(sim: &mut Sim<'_>) {
     for node in all().filter(|node| with(*node, |node| node.has_changed)) {
         sim.bounce(node_name(node));
         with(node, |node| node.has_changed = false);
+    }
+    if let Some(node) = all().find(|node| is_ready(*node) && with(*node, |node| node.is_outside())) {
+        Finding::new("lifecycle", "it serves, although it has no data of this cluster").on_node(node).report();
+        kill(node);
     }
 }
 
@@ -220,6 +265,7 @@ async fn run_process(node: usize, settings: Option<Settings>) -> turmoil::Result
         let outcome = gossip_worker::node::run(settings, &mut |_| {}).await;
         tracing::info!(?outcome, "the process has ended");
         let is_expected = with(node, |node| {
+            node.has_left = outcome.is_ok() && node.process.as_ref().is_some_and(|process| !process.is_terminated);
             let was_asked = |process: &Process| process.is_terminated || !node.is_member();
             node.process.as_ref().is_none_or(|process| process.may_fail || (outcome.is_ok() && was_asked(process)))
         });
@@ -229,6 +275,13 @@ async fn run_process(node: usize, settings: Option<Settings>) -> turmoil::Result
         kill(node);
     }
     std::future::pending().await
+}
+
+/// An old node replays its log, which may be that of an earlier cluster.
+fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome: &log::Outcome, effect: u64) {
+    if with(current(), |node| node.membership != Membership::Old) {
+        log::record_entry(index, stamp, command, outcome, effect);
+    }
 }
 
 /// The operator always knows a node's port. The others must learn of a move from the cluster.

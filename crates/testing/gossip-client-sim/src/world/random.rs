@@ -32,3 +32,12 @@ pub(crate) fn pick<T: Copy>(of: &[T]) -> T {
 pub(crate) fn chance(percent: u64) -> bool {
     within(1, 100) <= percent
 }
+
+/// `count` different elements, in their original order.
+pub(crate) fn sample<T: Copy>(of: &[T], count: usize) -> Vec<T> {
+    let mut chosen = of.to_vec();
+    while chosen.len() > count {
+        chosen.remove(index(chosen.len()));
+    }
+    chosen
+}

@@ -1,0 +1,172 @@
+//! The faults that strike during a step, just after it, or after an idle time.
+
+use anyhow::Result;
+use gossip_harness::schedule::{Action, ClientFault, FaultTarget, LinkFault, PartitionShape, SlowNodes, node_name};
+
+use crate::load::shared::Shared;
+use crate::nemesis::Nemesis;
+use crate::nemesis::members::others;
+use crate::world::findings::{Checked, count, ensure};
+use crate::world::log::LOG;
+use crate::world::nodes::{self, Membership, Node};
+use crate::world::random::{chance, index, pick, sample, within};
+use crate::world::time::{Millis, now, sleep, sleep_until, wait_for};
+
+/// The time in which a connected majority must have a leader. It includes the nodes' start and a dead connection.
+const ELECTION_LIMIT: Millis = 8_000;
+/// The cluster is idle once it has applied no command for this long. Guards may renew for longer than the limit.
+const IDLE: Millis = 500;
+const IDLE_LIMIT: Millis = 4_000;
+/// After a fault, a client asks for the members again within this time. Its pause has grown for as long as the fault.
+const CLIENT_RETRY: Millis = 4_000;
+/// The same if its connection may be dead, which only its keepalive reveals.
+const CLIENT_KEEPALIVE: Millis = 11_000;
+
+pub(super) struct Faults<'a> {
+    shared: &'a Shared,
+    nemesis: Nemesis<'a>,
+    /// The members before each step with a fault, and until when a client may know no others.
+    known_to_clients: Vec<(Vec<usize>, Millis)>,
+}
+
+impl<'a> Faults<'a> {
+    pub(super) fn new(shared: &'a Shared, nemesis: Nemesis<'a>) -> Self {
+        Faults { shared, nemesis, known_to_clients: Vec::new() }
+    }
+
+    /// Runs a step, often beside a fault. Returns when both have ended.
+    pub(super) async fn during<T>(&mut self, step: impl Future<Output = T>) -> T {
+        // Clients may not learn of a node that this step adds.
+        let known = nodes::cluster();
+        let fault = async {
+            if chance(60) {
+                sleep(within(10, pick(&[100, 600]))).await;
+                self.strike(known).await;
+            }
+        };
+        futures::join!(step, fault).0
+    }
+
+    /// Runs a change of the members. Either a fault strikes meanwhile, or all nodes crash once it is acknowledged.
+    pub(super) async fn around_change(&mut self, change: impl Future<Output = Result<()>>) -> Result<()> {
+        if chance(50) {
+            return self.during(change).await;
+        }
+
+        let is_idle = chance(40);
+        self.shared.is_idle.set(is_idle);
+        if is_idle {
+            count("lifecycle: changes of an idle cluster", await_idle_log().await.into());
+        }
+        change.await?;
+        if is_idle {
+            sleep(within(0, 1_000)).await;
+        }
+        self.shared.is_idle.set(false);
+        Ok(self.crash_and_start_majority().await?)
+    }
+
+    /// The manual asks the operator to let clients reconnect before the last node that they know is removed.
+    pub(super) async fn await_clients_before_removing(&self, node: usize) {
+        let remaining = others(node);
+        for (known, until) in &self.known_to_clients {
+            if !known.iter().any(|known| remaining.contains(known)) {
+                sleep_until(*until).await;
+            }
+        }
+    }
+
+    /// Any majority of the members can elect a leader.
+    pub(super) async fn crash_and_start_majority(&mut self) -> Checked {
+        let members = steady_members();
+        let leaving = nodes::cluster().into_iter().filter(|node| !members.contains(node));
+        leaving.for_each(nodes::kill);
+        let targets = targets(&members);
+        self.nemesis.step(if chance(50) { Action::PowerLoss(targets) } else { Action::Kill(targets) }).await;
+
+        let majority = sample(&members, members.len() / 2 + 1);
+        majority.iter().for_each(|node| nodes::with(*node, Node::start));
+        count("lifecycle: crashes after a change", 1);
+        await_leader(|| format!("after a crash, the majority {:?}", names(&majority))).await?;
+        self.nemesis.step(Action::Start).await;
+        Ok(())
+    }
+
+    /// Injects one of the usual faults, and ends it.
+    async fn strike(&mut self, known_to_clients: Vec<usize>) {
+        let running: Vec<usize> = nodes::cluster().into_iter().filter(|node| is_target(*node)).collect();
+        if running.is_empty() {
+            return;
+        }
+        let (begin, end) = draw(&running);
+        let delay = if end == Action::StopClientFault { CLIENT_KEEPALIVE } else { CLIENT_RETRY };
+        self.nemesis.step(begin).await;
+        sleep(within(50, pick(&[600, 2_500]))).await;
+        self.nemesis.step(end).await;
+        self.known_to_clients.push((known_to_clients, now() + delay));
+
+        // A node that is being removed keeps its service, which restarts it unless it has exited by itself.
+        for node in running.into_iter().filter(|node| !nodes::is_up(*node)) {
+            if nodes::with(node, |node| node.membership == Membership::Leaving && !node.has_left) {
+                nodes::with(node, Node::start);
+            }
+        }
+    }
+
+    /// Stops one node while a step checks the others, and then starts it again.
+    pub(super) async fn without(&mut self, node: usize, check: impl Future<Output = Checked>) -> Checked {
+        self.nemesis.step(Action::Kill(targets(&[node]))).await;
+        check.await?;
+        self.nemesis.step(Action::Start).await;
+        Ok(())
+    }
+}
+
+pub(super) async fn await_leader(who: impl FnOnce() -> String) -> Checked {
+    let has_leader = wait_for(ELECTION_LIMIT, || nodes::leader().is_some()).await;
+    ensure(has_leader, "lifecycle", || format!("{} had no leader for {ELECTION_LIMIT} ms", who()))
+}
+
+async fn await_idle_log() -> bool {
+    let last_command = || LOG.with_borrow(|log| log.entries.values().next_back().map_or(0, |entry| entry.at));
+    wait_for(IDLE_LIMIT, || last_command() + IDLE <= now()).await
+}
+
+fn steady_members() -> Vec<usize> {
+    nodes::all().filter(|node| nodes::with(*node, |node| node.is_member())).collect()
+}
+
+/// The step itself stops and starts a node that has lost its disk.
+fn is_target(node: usize) -> bool {
+    nodes::is_up(node) && nodes::with(node, |node| matches!(node.membership, Membership::Member | Membership::Leaving))
+}
+
+fn targets(nodes: &[usize]) -> Vec<FaultTarget> {
+    nodes.iter().copied().map(FaultTarget::Node).collect()
+}
+
+fn names(nodes: &[usize]) -> Vec<String> {
+    nodes.iter().copied().map(node_name).collect()
+}
+
+/// The actions that begin and end a fault of these nodes.
+fn draw(running: &[usize]) -> (Action, Action) {
+    let leader = nodes::leader().filter(|leader| running.contains(leader) && chance(60));
+    let one = FaultTarget::Node(leader.unwrap_or_else(|| pick(running)));
+    let some = if chance(50) { vec![one] } else { targets(running) };
+    let cut = |shape| (Action::StartPartition(shape, LinkFault::Drop), Action::StopPartition);
+
+    match index(9) {
+        0 => (Action::Kill(some), Action::Start),
+        1 | 2 => (Action::PowerLoss(some), Action::Start),
+        3 => (Action::Pause(vec![one]), Action::Resume),
+        4 => cut(PartitionShape::Halves(sample(running, running.len().div_ceil(2)))),
+        5 => cut(PartitionShape::Isolate(one)),
+        6 => cut(if chance(50) { PartitionShape::Deaf(one) } else { PartitionShape::Mute(one) }),
+        7 => {
+            let slow = if chance(50) { SlowNodes::One(one) } else { SlowNodes::All };
+            (Action::SlowDisk(slow, within(50, 600)), Action::ResetDisk)
+        }
+        _ => (Action::StartClientFault(one, ClientFault::LoseAnswers), Action::StopClientFault),
+    }
+}
