@@ -10,6 +10,7 @@ mod change_history;
 mod clock;
 mod codec;
 mod commit_request;
+mod committed;
 mod config;
 mod contacts;
 mod digest;

@@ -212,6 +212,12 @@ mutants! {
     ReadyWhileBehind = "ready-while-behind",
     /// Node 2 skips a fence when it creates the cluster's first run (the nodes' states differ).
     EntryAppliedDifferently = "entry-applied-differently",
+    /// A lone founder with an empty folder ignores `--join`, and founds a second cluster (violates invariant S1).
+    LoneFounderStartsAgain = "lone-founder-starts-again",
+    /// A node admits a node of an earlier cluster, and stops when that one rejects it (violates invariant S6).
+    OutsiderBelieved = "outsider-believed",
+    /// A change of the members is acknowledged before any node has stored its commit index (violates invariant S6).
+    ChangeCommitNotStored = "change-commit-not-stored",
     /// A role is valid in every tenant (caught by the test of every RPC in every role).
     TenantUnchecked = "tenant-unchecked",
 }

@@ -42,6 +42,11 @@ pub(super) fn removed_leader_resigns(planted: Planted) -> bool {
     !planted.is(Mutant::RemovedLeaderStays)
 }
 
+/// A change of the members takes effect only where its commit index is durable.
+pub(super) fn stores_commit_of_change(planted: Planted) -> bool {
+    !planted.is(Mutant::ChangeCommitNotStored)
+}
+
 /// A node does not campaign while it installs a snapshot.
 pub(super) fn campaigns_while_installing(planted: Planted) -> bool {
     planted.is(Mutant::CampaignsWhileInstalling)

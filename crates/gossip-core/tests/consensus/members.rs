@@ -106,6 +106,50 @@ fn a_new_leader_defers_a_removal_until_it_knows_which_nodes_respond() {
 }
 
 #[test]
+fn every_majority_elects_a_leader_after_a_removal_and_a_crash() {
+    crash_after_a_removal(Planted::NONE);
+}
+
+pub(crate) fn crash_after_a_removal(planted: Planted) {
+    for (nodes, absent) in [(2, None), (4, Some(0)), (4, Some(1)), (4, Some(2))] {
+        let mut net = Net::with_bug(nodes, 10, Config::default(), planted);
+        let leader = net.await_leader();
+        net.run(SECOND);
+        let removed = leader % nodes + 1;
+        let remaining: Vec<u64> = (1..=nodes).filter(|id| *id != removed).collect();
+        net.slow_disks.extend(remaining.iter().map(|id| (*id, 50)));
+
+        let token = net.change(leader, Change::RemoveNode { name: format!("n{removed}") });
+        while !net.replies.contains_key(&token) {
+            net.run(Duration::from_millis(1));
+        }
+        assert_eq!(net.replies[&token], Reply::Changed(removed));
+
+        (1..=nodes).for_each(|id| net.crash(id));
+        for (_, id) in remaining.iter().enumerate().filter(|(position, _)| Some(*position) != absent) {
+            net.start(*id);
+        }
+        net.await_leader();
+    }
+}
+
+#[test]
+fn a_removed_node_keeps_voting_for_a_last_voter_that_has_lost_the_commit() {
+    let (mut net, leader) = Net::settled(2, 10);
+    let removed = leader % 2 + 1;
+    net.slow_disks.insert(leader, 100);
+    net.change(leader, Change::RemoveNode { name: format!("n{removed}") });
+    net.run_until("the removal", |net| net.group(removed).members().nodes.len() == 1);
+    assert!(!net.group(removed).is_removed());
+
+    net.crash(leader);
+    net.start(leader);
+    assert_eq!(net.group(leader).members().nodes.len(), 2, "the commit index was not durable yet");
+    assert_eq!(net.await_leader(), leader);
+    net.run_until("the removal at the leader", |net| net.group(leader).members().nodes.len() == 1);
+}
+
+#[test]
 fn a_leader_that_inherits_its_own_removal_steps_down() {
     inherit_its_own_removal(Planted::NONE);
 }

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gossip_core::mutants::{Mutant, Planted};
 
-use crate::members::inherit_its_own_removal;
+use crate::members::{crash_after_a_removal, inherit_its_own_removal};
 use crate::reads::{Repeat, read_at_a_replaced_leader};
 use crate::{answer_and_refuse_at_once, cut_off_while_its_snapshot_is_written, join_with_a_disk_that_takes_seconds};
 
@@ -33,6 +33,11 @@ fn promoting_an_empty_learner_is_detected() {
 #[test]
 fn a_removed_leader_that_keeps_leading_is_detected() {
     fails(Mutant::RemovedLeaderStays, inherit_its_own_removal, "left: Leader");
+}
+
+#[test]
+fn a_removal_that_a_crash_undoes_is_detected() {
+    fails(Mutant::ChangeCommitNotStored, crash_after_a_removal, "timed out waiting for a leader");
 }
 
 #[test]
