@@ -9,5 +9,8 @@ pub mod v1 {
     tonic::include_proto!("gossip.v1");
 }
 
+/// The metadata with which a call of `Members` waits for a change.
+pub const KNOWN_MEMBERS: &str = "gossip-known-members";
+
 /// The compiled descriptors, for reflection and for callers that generate no code.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gossip_descriptors.bin"));

@@ -3,4 +3,5 @@
 pub(crate) mod discover;
 pub mod join;
 pub(crate) mod load;
+pub(crate) mod lost_disk;
 pub mod restore;

@@ -76,7 +76,7 @@ pub struct NodeArgs {
     /// All founders and their current addresses. Use the same list on each, and never change the names
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: Option<String>,
-    /// Join a running cluster through these nodes. A founder uses this only after `gossipctl replace`
+    /// Join a running cluster through these nodes. A founder without data asks them whether it has lost its disk
     #[arg(long, env = "GOSSIP_JOIN", value_name = "HOST:PORT,…")]
     pub join: Option<String>,
     /// The address at which nodes and clients reach this node, if it differs from its --peers entry or --listen

@@ -15,12 +15,14 @@ mod liveness;
 mod outbound;
 mod presence;
 mod queue;
+mod roster;
 mod session;
 mod snapshot;
 
-pub use addresses::{Addresses, node_id_at};
-pub use inbound::{Inbound, Packets, Roster};
+pub use addresses::{Addresses, node_id_at, status_at};
+pub use inbound::{Inbound, Packets};
 pub use outbound::Outbound;
+pub use roster::Roster;
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -102,6 +104,7 @@ impl Local {
             raise_to: self.raise_to.0,
             start: self.start.count,
             marks: self.start.marks.iter().copied().collect(),
+            standing: Some(v1::PeerStanding::default()),
         }
     }
 }
@@ -113,6 +116,15 @@ fn is_removed(core: &Handle, id: u64) -> bool {
 /// Whether this id belongs to a removed node. Ids are never reused.
 fn was_removed(members: &Members, id: u64) -> bool {
     id < members.next_id && !members.nodes.iter().any(|member| member.id == id)
+}
+
+/// Whether this id was not assigned yet. A node without a snapshot has no member list, and cannot tell.
+fn is_unknown(members: &Members, id: u64) -> bool {
+    !members.nodes.is_empty() && id >= members.next_id
+}
+
+fn is_voter(members: &Members, id: u64) -> bool {
+    members.nodes.iter().any(|member| member.id == id && member.voter)
 }
 
 /// Why a connection to a peer failed.

@@ -18,8 +18,9 @@ pub enum StoreError {
     Damaged(String),
     /// An earlier process recorded a failed sync.
     #[error(
-        "a sync has failed in data folder {0} ({1}), so its data may not be on disk. Check the disk, remove this node from the \
-         cluster, empty the folder, and add the node again"
+        "a sync has failed in data folder {0} ({1}), so its data may not be on disk. Check the disk, and keep the folder until \
+         `gossipctl replace` has succeeded and the node has rejoined on a new one. If this is the cluster's only node, reboot, \
+         delete the file `failed` in the folder, and start the node"
     )]
     Unsynced(PathBuf, String),
     /// Not enough free space.

@@ -176,7 +176,7 @@ fn a_folder_in_which_a_sync_failed_is_refused_until_it_is_emptied() {
         drop(disk);
         for _ in 0..2 {
             let refused = look(&folder).unwrap_err().to_string();
-            assert!(refused.contains("a sync has failed") && refused.contains("empty the folder"), "{refused}");
+            assert!(refused.contains("a sync has failed") && refused.contains("keep the folder"), "{refused}");
         }
         fs::remove_dir_all(&folder).unwrap();
         assert_eq!(look(&folder).unwrap(), None);

@@ -3,7 +3,7 @@
 //! A founding member (founder) that lost its data could vote twice or lose acknowledged writes. So each data folder has
 //! a random id, its folder id. A founder does not participate until every other founder has stored that id, and peers
 //! reject a node whose id has changed. As long as one founder's folder survives, data loss on any other founder is
-//! detected.
+//! detected. [`super::lost_disk`] covers the remaining cases.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use tonic::transport::Endpoint;
 
 use crate::cluster::fence_offset::{self, FenceOffset};
-use crate::cluster::founding::Founding;
+use crate::cluster::founding::{Founding, peers_flag};
 use crate::config::Settings;
 use crate::log_throttle::LogThrottle;
 use crate::store::{Identity, IdentityFile, clear, look};
@@ -24,7 +24,7 @@ use crate::system::exit::Exit;
 use crate::system::os;
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
-const LOG_TARGET: &str = "gossip_worker::join";
+pub(super) const LOG_TARGET: &str = "gossip_worker::join";
 
 /// The retry interval for `--join`.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
@@ -67,25 +67,13 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
         // A founding member that has never participated may still learn from its peers that it must be replaced.
         Some(identity) if identity.met || identity.restored || !joins => check_founder(settings, &founding, identity)?,
         found => {
-            let is_new = found.is_none();
             let identity = match found {
                 Some(identity) => check_founder(settings, &founding, identity)?,
                 None => new_founder(settings, &founding, members),
             };
 
             match check_for_data_loss(settings, &identity, &others).await {
-                Err(problem) if joins => {
-                    let id = &settings.id;
-                    tracing::warn!(
-                        target: LOG_TARGET,
-                        %problem,
-                        "this founder has no data: it joins once it is replaced (gossipctl replace {id})"
-                    );
-                    if !is_new {
-                        clear(os::folder(&settings.data))?;
-                    }
-                    return join(settings, None).await;
-                }
+                Err(problem) if joins => return await_replacement(settings, &problem.to_string()).await,
                 outcome => outcome?,
             }
             identity
@@ -93,6 +81,20 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
     };
 
     Ok(Bootstrap { identity, members: others, founding: Some(founding) })
+}
+
+/// Joins the cluster in place of a founder that has lost its data. Its folder is empty, or has never been used.
+pub(super) async fn await_replacement(settings: &Settings, problem: &str) -> Result<Bootstrap, Exit> {
+    let id = &settings.id;
+    tracing::warn!(
+        target: LOG_TARGET,
+        %problem,
+        "this founder has no data: it joins once it is replaced (gossipctl replace {id})"
+    );
+    if look(os::folder(&settings.data))?.is_some() {
+        clear(os::folder(&settings.data))?;
+    }
+    join(settings, None).await
 }
 
 fn new_founder(settings: &Settings, founding: &Founding, members: &Members) -> Identity {
@@ -107,9 +109,12 @@ async fn join(settings: &Settings, found: Option<Identity>) -> Result<Bootstrap,
     let (identity, members) = match found {
         Some(identity) => {
             check_name(settings, &identity)?;
+            if identity.restored && !identity.met {
+                return Err(restored_needs_peers(settings, &identity));
+            }
             if !identity.met {
                 return Err(Exit::Config(format!(
-                    "data folder {} belongs to a founder whose cluster never bootstrapped: empty it to join",
+                    "data folder {} belongs to a founder whose cluster never bootstrapped: start it with --peers, or move the folder aside to join another cluster",
                     settings.data.display()
                 )));
             }
@@ -118,6 +123,15 @@ async fn join(settings: &Settings, found: Option<Identity>) -> Result<Bootstrap,
         None => join_through_seeds(settings).await?,
     };
     Ok(Bootstrap { identity, members, founding: None })
+}
+
+/// A restore makes a node a founder, whatever it was in the earlier cluster.
+fn restored_needs_peers(settings: &Settings, identity: &Identity) -> Exit {
+    Exit::Config(format!(
+        "data folder {} was restored for a cluster that is founded with other names or flags than this node has: start it with --peers {}",
+        settings.data.display(),
+        peers_flag(&identity.founding)
+    ))
 }
 
 fn check_name(settings: &Settings, identity: &Identity) -> Result<(), Exit> {
@@ -148,6 +162,9 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
         )));
     }
     if !founding.same_names(&identity.founding) {
+        if identity.restored {
+            return Err(restored_needs_peers(settings, &identity));
+        }
         return Err(Exit::Config(format!(
             "--peers: data folder {} belongs to cluster {}, which was founded with other names: {}. Addresses may change, but names may not",
             settings.data.display(),

@@ -98,8 +98,13 @@ pub fn ignored_quota_flags(quotas: &Quotas, description: &str) -> Vec<String> {
     flags.filter(|(flag, default)| flag != default && differs(flag)).map(|(flag, _)| flag).collect()
 }
 
+/// The value of `--peers` in a description.
+pub fn peers_flag(description: &str) -> &str {
+    description.split_whitespace().nth(1).unwrap_or_default()
+}
+
 fn peers_in(description: &str) -> impl Iterator<Item = &str> {
-    description.split_whitespace().nth(1).unwrap_or_default().split(',')
+    peers_flag(description).split(',')
 }
 
 #[cfg(test)]

@@ -33,7 +33,6 @@ use crate::server::{
     Cluster, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, Pools, Quotas, RequestMemory, Runs, ServiceState, Shards,
     Startup, finished,
 };
-use crate::store::Identity;
 use crate::system::os::TcpListener;
 use crate::transport::{Inbound, LATE_FRAMES, MAX_MESSAGE};
 
@@ -49,16 +48,11 @@ pub(super) struct GrpcServer {
 }
 
 impl GrpcServer {
-    pub(super) async fn start(
-        settings: &Settings,
-        identity: &Identity,
-        listener: TcpListener,
-        file_limit: usize,
-    ) -> Self {
+    pub(super) async fn start(settings: &Settings, listener: TcpListener, file_limit: usize) -> Self {
         let (health, health_service) = tonic_health::server::health_reporter();
         set_health(&health, false).await;
         let health_routes = Routes::new(health_service.max_decoding_message_size(SMALL));
-        let startup = Startup::new(identity, health_routes.clone());
+        let startup = Startup::new(&settings.id, health_routes.clone());
 
         let request_budget = MemoryBudget::new(settings.in_flight_bytes.into());
         let connections = accept::connections(listener, file_limit, settings.auth.clone());

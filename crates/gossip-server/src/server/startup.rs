@@ -4,7 +4,7 @@
 //! the node responds to status and health checks, and directs other callers to another node.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -38,24 +38,28 @@ pub struct Startup(Arc<Inner>);
 struct Inner {
     services: SetOnce<AuthMiddleware<Routes>>,
     health: Routes,
-    /// The status fields that are available before the log is loaded.
-    status: v1::StatusResponse,
+    name: String,
+    /// Not set while a founder without data looks for its cluster.
+    identity: OnceLock<Identity>,
     started: Instant,
 }
 
 impl Startup {
     /// `health` serves health checks while the node loads.
-    pub fn new(identity: &Identity, health: Routes) -> Self {
-        let status = v1::StatusResponse {
-            node: identity.node.clone(),
-            node_id: identity.id,
-            cluster_id: identity.cluster.clone(),
-            build: crate::build(),
-            level: identity.level().0,
-            loading: true,
-            ..v1::StatusResponse::default()
-        };
-        Startup(Arc::new(Inner { services: SetOnce::new(), health, status, started: Instant::now() }))
+    pub fn new(name: &str, health: Routes) -> Self {
+        let name = name.to_owned();
+        Startup(Arc::new(Inner {
+            services: SetOnce::new(),
+            health,
+            name,
+            identity: OnceLock::new(),
+            started: Instant::now(),
+        }))
+    }
+
+    /// Adds the node's ids to its status.
+    pub fn identify(&self, identity: &Identity) {
+        self.0.identity.get_or_init(|| identity.clone());
     }
 
     /// Passes all further requests to `services`, also on connections that are already open.
@@ -69,7 +73,10 @@ impl Inner {
         if let Ok(services) = timeout_at(self.started + MAX_WAIT, self.services.wait()).await {
             return services.clone().call(request).await;
         }
-        let message = format!("{} is loading its data", self.status.node);
+        let message = match self.identity.get() {
+            Some(_) => format!("{} is loading its data", self.name),
+            None => format!("{} has no data, and is looking for its cluster at its --join addresses", self.name),
+        };
         Ok(match request.uri().path() {
             path if path.starts_with("/grpc.health.v1.Health/") => return self.health.clone().call(request).await,
             "/gossip.v1.ClusterService/Status" => self.status(request).await.unwrap_or_else(Status::into_http),
@@ -84,9 +91,19 @@ impl Inner {
         let connection = connection.ok_or_else(|| Status::unavailable("the request has no connection"))?;
         // The members are not known yet, so forwarded requests are not accepted.
         authenticate(&connection.caller, &mut request, &|_| false)?;
-        let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let identity = self.identity.get();
+        let status = v1::StatusResponse {
+            node: self.name.clone(),
+            node_id: identity.map_or(0, |identity| identity.id),
+            cluster_id: identity.map(|identity| identity.cluster.clone()).unwrap_or_default(),
+            build: crate::build(),
+            level: identity.map_or(0, |identity| identity.level().0),
+            uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+            loading: true,
+            ..v1::StatusResponse::default()
+        };
         let respond = service_fn(|_: tonic::Request<v1::StatusRequest>| {
-            std::future::ready(Ok(tonic::Response::new(v1::StatusResponse { uptime_ms, ..self.status.clone() })))
+            std::future::ready(Ok(tonic::Response::new(status.clone())))
         });
         Ok(Grpc::new(ProstCodec::default()).max_decoding_message_size(SMALL).unary(respond, request).await)
     }

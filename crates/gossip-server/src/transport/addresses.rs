@@ -7,6 +7,7 @@ use std::time::Duration;
 use gossip_core::consensus::{Member, NodeId};
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
+use gossip_tls::Dialer;
 
 use super::{Local, connect};
 
@@ -100,14 +101,22 @@ impl Addresses {
 /// # Errors
 /// The node is unreachable, or belongs to another cluster.
 pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> {
-    // Connecting has its own timeouts, which leave a slow name lookup the time that it needs.
-    let channel = connect(address, &local.auth.dialer()).await.map_err(|refused| refused.to_string())?;
-    let mut client = ClusterServiceClient::new(channel);
-    let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest {})).await;
-    let status = response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?.into_inner();
+    let status = status_at(address, &local.auth.dialer()).await?;
     if status.cluster_id == local.cluster {
         Ok(status.node_id)
     } else {
         Err(format!("this address belongs to {} of cluster {}", status.node, status.cluster_id))
     }
+}
+
+/// Returns the status of the node at an address.
+///
+/// # Errors
+/// The node is unreachable.
+pub async fn status_at(address: &str, dialer: &Dialer) -> Result<v1::StatusResponse, String> {
+    // Connecting has its own timeouts, which leave a slow name lookup the time that it needs.
+    let channel = connect(address, dialer).await.map_err(|refused| refused.to_string())?;
+    let mut client = ClusterServiceClient::new(channel);
+    let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest {})).await;
+    Ok(response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?.into_inner())
 }

@@ -32,12 +32,17 @@ pub(super) struct Greeter<'a> {
 }
 
 impl<'a> Greeter<'a> {
-    pub(super) async fn attempt(&mut self, local: &'a Local, peer: u64, address: &str) -> Result<Greeted<'a>, Refused> {
+    pub(super) async fn attempt(
+        &mut self,
+        local: &'a Local,
+        hello: v1::PeerHello,
+        address: &str,
+    ) -> Result<Greeted<'a>, Refused> {
         let mut oldest = self.oldest.take().unwrap_or_else(Fuse::terminated);
         let ca_removed = local.auth.ca_removed().boxed();
         let channel = connect_link(address, &local.auth.dialer()).await?;
         let greeting = async move {
-            let response = send_greeting(channel.clone(), local.hello(peer), false, BACKLOG_TIMEOUT).await?;
+            let response = send_greeting(channel.clone(), hello, false, BACKLOG_TIMEOUT).await?;
             Ok(Greeted { channel, response, ca_removed })
         };
         let mut newest = greeting.boxed().fuse();

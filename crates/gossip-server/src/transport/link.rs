@@ -10,7 +10,7 @@ use super::greeter::Greeter;
 use super::presence::Presence;
 use super::queue::Waiting;
 use super::session::{End, Peer, Session};
-use super::{Addresses, LIFE, Local, Refused, SET_BACK, is_removed};
+use super::{Addresses, LIFE, Local, Refused, SET_BACK, is_removed, is_voter};
 use crate::driver::{Handle, PeerRejection};
 use crate::log_throttle::LogThrottle;
 use crate::store::IdentityFile;
@@ -45,7 +45,7 @@ pub(super) async fn run(
         let mut slowest = SLOWEST_RETRY;
         let started = Instant::now();
         let presence = Presence::own(addresses.own().as_deref(), std::mem::take(&mut token));
-        let session = Session { local: &local, peer: &peer, core: &core };
+        let session = Session { local: &local, identity_file: &identity_file, peer: &peer, core: &core };
 
         match session.run(&mut greeter, &presence, &mut queue).await {
             End::QueueClosed => return,
@@ -61,7 +61,7 @@ pub(super) async fn run(
             }
             End::Refused(refused) => {
                 addresses.failed(peer.id, &peer.address);
-                stop_if_rejected(&refused, peer.id, &identity_file, &core);
+                stop_if_rejected(&refused, &session);
                 if matches!(refused, Refused::By(_) | Refused::Behind(..)) {
                     slowest = REJECTED_RETRY;
                 }
@@ -77,18 +77,24 @@ pub(super) async fn run(
     }
 }
 
-/// Stops this node if the peer's rejection is fatal. Ignores a peer with an unknown data folder id, which may belong to
-/// an earlier cluster.
-fn stop_if_rejected(refused: &Refused, peer: u64, identity_file: &IdentityFile, core: &Handle) {
+/// Stops this node if the peer's rejection is fatal. Only a voter with its recorded data folder is believed, because any
+/// other node may belong to an earlier cluster.
+fn stop_if_rejected(refused: &Refused, Session { local, identity_file, peer, core }: &Session<'_>) {
     let Refused::By(detail) = refused else { return };
     let life = detail.metadata.get(LIFE).and_then(|life| life.parse().ok());
-    if life.is_some_and(|life| identity_file.knows(peer, life).is_err()) {
-        return;
-    }
+    let Ok(recorded) = life.map_or(Ok(Some(())), |life| identity_file.knows(peer.id, life)) else { return };
+
+    // A node without a snapshot knows only the members that admitted it.
+    let members = core.members().borrow().clone();
+    let may_vote = members.nodes.is_empty() || is_voter(&members, peer.id);
+    let is_believed = (recorded.is_some() && may_vote) || local.planted.is(Mutant::OutsiderBelieved);
+
     match &detail.reason[..] {
+        // The peer knows this very folder, so it belongs to this cluster.
         _ if detail.metadata.contains_key(SET_BACK) => {
             core.report_rejection(PeerRejection::SetBack(detail.message.clone()))
         }
+        _ if !is_believed => {}
         "NODE_REMOVED" => core.report_rejection(PeerRejection::Removed(detail.message.clone())),
         "NODE_REPLACED" | "LEVEL_UNKNOWN" => core.report_rejection(PeerRejection::Incompatible(detail.message.clone())),
         _ => {}

@@ -1,6 +1,7 @@
 //! Sends messages to peers. Each peer's queue and link are created on first use.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use gossip_core::consensus::{Lane, Member, NodeId};
@@ -35,6 +36,7 @@ struct Link {
     /// This node's advertised address. The peer only learns it when a stream opens.
     own: Option<Arc<str>>,
     queue: Queue,
+    is_connected: Arc<AtomicBool>,
 }
 
 impl Outbound {
@@ -80,6 +82,11 @@ impl Outbound {
                 self.link(member.id, &[]);
             }
         }
+    }
+
+    /// Whether this node can send to `node`. It can always reach itself.
+    pub fn is_connected(&self, node: NodeId) -> bool {
+        node == self.local.id || self.links.get(&node).is_some_and(|link| link.is_connected.load(Ordering::Relaxed))
     }
 
     fn knows(&self, member: &Member) -> bool {
@@ -136,10 +143,9 @@ impl Outbound {
         let is_outdated = member.is_some_and(|member| !self.knows(member));
         if is_outdated || !self.known.contains_key(&to) || self.links.len() > members.len() {
             self.learn(members);
-            // Dropping a removed node's queue closes its link. While the member list is empty, all links are kept.
-            if !members.is_empty() {
-                self.links.retain(|id, _| members.iter().any(|member| member.id == *id));
-            }
+            // Dropping a removed node's queue closes its link. A node that is far behind needs those to unknown members.
+            let core = self.core.get()?;
+            self.links.retain(|id, _| !is_removed(core, *id));
         }
         let name = self.names.get(&to).map_or("", String::as_str);
         let address = self.addresses.dial(to, name, self.known.get(&to)?);
@@ -147,12 +153,13 @@ impl Outbound {
         let own = self.addresses.own();
         if self.links.get(&to).is_none_or(|link| link.address != address || link.own != own) {
             let (queue, waiting) = queue();
-            let peer = Peer { id: to, address: Arc::clone(&address) };
+            let is_connected = Arc::default();
+            let peer = Peer { id: to, address: Arc::clone(&address), is_connected: Arc::clone(&is_connected) };
             let local = self.local.clone();
             let identity_file = Arc::clone(&self.identity_file);
             let link = link::run(local, identity_file, self.addresses.clone(), peer, waiting, core.clone());
             self.runtime.spawn(link);
-            self.links.insert(to, Link { address, own, queue });
+            self.links.insert(to, Link { address, own, queue, is_connected });
         }
         self.links.get(&to)
     }

@@ -1,6 +1,7 @@
 //! Opens the streams to one peer, and drains the queues into them. If either connection fails, both end.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
@@ -23,6 +24,7 @@ use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
 use super::{DATA_LANE, Local, Refused, liveness, mark_data_lane, snapshot};
 use crate::driver::Handle;
+use crate::store::IdentityFile;
 use crate::system::runtime::when_woken;
 
 /// Raft frames buffered for the connection. The buffer is small, because frames in it can no longer be dropped.
@@ -44,6 +46,8 @@ pub(super) struct Peer {
     pub(super) id: u64,
     /// The member's address, or an override from the flags.
     pub(super) address: Arc<str>,
+    /// Whether the peer has accepted this node, and the session has not ended since.
+    pub(super) is_connected: Arc<AtomicBool>,
 }
 
 pub(super) enum End {
@@ -59,6 +63,7 @@ pub(super) enum End {
 /// One attempt to connect to a peer.
 pub(super) struct Session<'a> {
     pub(super) local: &'a Local,
+    pub(super) identity_file: &'a IdentityFile,
     pub(super) peer: &'a Peer,
     pub(super) core: &'a Handle,
 }
@@ -87,7 +92,9 @@ impl<'a> Session<'a> {
                 self.run_data_lane(&mut queue.data).await
             }
         };
-        tokio::select! {
+
+        self.peer.is_connected.store(true, Ordering::Relaxed);
+        let end = tokio::select! {
             // Only the first stream's response says that this process was displaced.
             biased;
             end = when_woken(call(channel, request)) => end,
@@ -95,7 +102,9 @@ impl<'a> Session<'a> {
             end = self.forward(&mut queue.control, &frames, is_old) => end,
             () = when_woken(forward_gossip(&mut queue.gossip, &packets)) => End::Lost(INTERRUPTED.into()),
             end = data => end,
-        }
+        };
+        self.peer.is_connected.store(false, Ordering::Relaxed);
+        end
     }
 
     async fn run_data_lane(&self, waiting: &mut mpsc::Receiver<Box<Message>>) -> End {
@@ -120,7 +129,7 @@ impl<'a> Session<'a> {
 
     async fn connect(&self, greeter: &mut Greeter<'a>) -> Result<Connection<'a>, Refused> {
         let Greeted { channel, response, ca_removed } =
-            greeter.attempt(self.local, self.peer.id, &self.peer.address).await?;
+            greeter.attempt(self.local, self.hello(), &self.peer.address).await?;
         let knows = response.get_ref().level;
         let level = *self.core.level().borrow();
         if knows < level.0 {
@@ -129,10 +138,20 @@ impl<'a> Session<'a> {
         Ok(Connection { channel, ca_removed, is_old: !response.metadata().contains_key(DATA_LANE) })
     }
 
+    fn hello(&self) -> v1::PeerHello {
+        let identity = self.identity_file.identity();
+        let standing = v1::PeerStanding {
+            receiver_life: identity.peer_folders.get(&self.peer.id).copied().unwrap_or_default(),
+            fence_offset: if identity.met { identity.fence_offset } else { 0 },
+            is_ready: *self.core.ready().borrow(),
+        };
+        v1::PeerHello { standing: Some(standing), ..self.local.hello(self.peer.id) }
+    }
+
     /// The buffer of a new stream, which begins with the hello.
     fn frames(&self) -> (mpsc::Sender<v1::PeerMessage>, mpsc::Receiver<v1::PeerMessage>) {
         let (frames, stream) = mpsc::channel(IN_FLIGHT);
-        frames.try_send(frame(Frame::Hello(self.local.hello(self.peer.id)))).expect("the buffer is empty");
+        frames.try_send(frame(Frame::Hello(self.hello()))).expect("the buffer is empty");
         (frames, stream)
     }
 

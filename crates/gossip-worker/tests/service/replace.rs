@@ -83,7 +83,7 @@ async fn a_replaced_node_explains_its_exit_and_is_no_longer_dialed_under_its_old
     cluster.nodes[2].start();
     assert_eq!(cluster.nodes[2].ended().code(), Some(0));
     let log = cluster.nodes[2].log();
-    assert!(log.contains("empty the folder and start the node with --join"), "{log}");
+    assert!(log.contains("move the folder aside and start the node with --join"), "{log}");
 
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     for index in 0..2 {
