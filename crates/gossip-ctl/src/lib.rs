@@ -169,14 +169,12 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
 }
 
 async fn print_status(client: &Client, global: &Global, out: &mut dyn Write) -> Result<(), Failure> {
-    let nodes = call::statuses(client).await;
+    let (nodes, views) = futures::join!(call::statuses(client), call::views(client));
 
     let first = nodes.iter().find(|(_, status)| status.as_ref().is_ok_and(|status| !status.loading));
     let leader = show::leader(&nodes).map(|(endpoint, _)| endpoint);
-    let view = match leader.or(first.map(|(endpoint, _)| endpoint.as_str())) {
-        Some(endpoint) => client.pinned(endpoint).view().await.ok(),
-        None => None,
-    };
+    let view =
+        leader.or(first.map(|(endpoint, _)| endpoint.as_str())).and_then(|endpoint| show::view_at(endpoint, &views));
 
     print(out, global, &show::statuses(&nodes, view.as_ref()))?;
     Failure::check_responses(nodes)

@@ -14,7 +14,7 @@ mod majority;
 mod members;
 mod runs;
 
-pub(super) use majority::leader;
+pub(super) use majority::{leader, view_at};
 pub(super) use members::views;
 pub(super) use runs::{ItemCounts, change, progress, run, run_details, runs};
 
@@ -84,7 +84,12 @@ pub(super) fn statuses(
         Ok(status) => vec![
             endpoint.clone(),
             status.node.clone(),
-            if status.loading { "loading" } else { role(status.role()) }.into(),
+            match status {
+                NodeStatus { loading: true, node_id: 0, .. } => "no data",
+                NodeStatus { loading: true, .. } => "loading",
+                _ => role(status.role()),
+            }
+            .into(),
             if status.ready { "yes" } else { "no" }.into(),
             status.term.to_string(),
             or_dash(&status.leader),

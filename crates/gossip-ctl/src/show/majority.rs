@@ -1,13 +1,15 @@
 //! Says whether the cluster still accepts new work if one more node stops.
 
 use gossip_client::{ClusterView, Error, Health, Member, NodeStatus};
-use gossip_common::condition::DISK_LOW;
+use gossip_common::condition::{CONNECTED, DISK_LOW};
 use serde_json::{Value, json};
 
 use super::Report;
 
 /// `view` is the leader's. A voter counts only if it reports that it is ready, so missing information never gives a
 /// "yes". It also needs disk space, because the leader refuses new data unless a majority has enough.
+///
+/// Readiness needs only the link to the leader. So the remaining majority must also be connected among itself.
 pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Option<&ClusterView>) -> Report {
     let Some(view) = view else {
         let json = json!({ "voters": Value::Null, "healthy_voters": Value::Null, "may_stop_one": Value::Null });
@@ -30,12 +32,14 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     let failed_endpoints = nodes.len() - statuses.len();
     let not_asked = without_status.len().saturating_sub(failed_endpoints);
 
-    let confirmed = healthy.iter().filter(|voter| has_space(voter)).count();
-    let possible = without_status.iter().filter(|voter| has_space(voter)).count().min(not_asked);
+    let confirmed: Vec<&Member> = healthy.iter().map(|voter| **voter).filter(|voter| has_space(voter)).collect();
+    let unconfirmed: Vec<&Member> =
+        without_status.iter().map(|voter| **voter).filter(|voter| has_space(voter)).take(not_asked).collect();
+    let possible = [&confirmed[..], &unconfirmed[..]].concat();
     let needed = voters.len() / 2 + 1;
-    let (may_stop, word) = if confirmed > needed {
+    let (may_stop, word) = if tolerate_a_stop(&confirmed, needed) {
         (Some(true), "yes")
-    } else if confirmed + possible > needed {
+    } else if tolerate_a_stop(&possible, needed) {
         (None, "unknown")
     } else {
         (Some(false), "no")
@@ -49,10 +53,50 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     if not_asked > 0 {
         counts.push(format!("{not_asked} not among the endpoints"));
     }
+    for from in &healthy {
+        let unreached = healthy.iter().filter(|to| !reaches(from, to));
+        counts.extend(unreached.map(|to| format!("{} cannot reach {}", from.node, to.node)));
+    }
     Report {
         json: json!({ "voters": voters.len(), "healthy_voters": healthy.len(), "may_stop_one": may_stop }),
         text: format!("one more node may stop: {word} ({})", counts.join(", ")),
     }
+}
+
+/// Builds up to 0.6.0 do not report their connections. They count as connected, so that an upgrade can proceed.
+fn reaches(from: &Member, to: &Member) -> bool {
+    let id = to.node_id.to_string();
+    from.node_id == to.node_id || from.facts.get(CONNECTED).is_none_or(|ids| ids.split(',').any(|other| other == id))
+}
+
+/// Whether `needed` of these nodes can elect a leader after any one has stopped.
+fn tolerate_a_stop(nodes: &[&Member], needed: usize) -> bool {
+    let without = |stopped: usize| [&nodes[..stopped], &nodes[stopped + 1..]].concat();
+    nodes.len() > needed && (0..nodes.len()).all(|stopped| has_connected_group(&without(stopped), needed))
+}
+
+/// Whether `size` of these nodes all reach each other. Only the one with the longest log can win, and it may be any.
+fn has_connected_group(nodes: &[&Member], size: usize) -> bool {
+    let Some((first, rest)) = nodes.split_first().filter(|_| 0 < size && size <= nodes.len()) else { return size == 0 };
+    let connected: Vec<&Member> =
+        rest.iter().copied().filter(|other| reaches(first, other) && reaches(other, first)).collect();
+    has_connected_group(&connected, size - 1) || has_connected_group(rest, size)
+}
+
+/// The view at one endpoint, with each node's own list of connections. The gossiped one may predate a restart.
+pub(crate) fn view_at(endpoint: &str, views: &[(String, Result<ClusterView, Error>)]) -> Option<ClusterView> {
+    let (_, view) = views.iter().find(|(other, _)| other == endpoint)?;
+    let mut view = view.clone().ok()?;
+
+    let others = || views.iter().filter_map(|(_, view)| view.as_ref().ok());
+    for member in &mut view.members {
+        let own_view = others().find(|other| other.node_id == member.node_id && other.node == member.node);
+        let own = own_view.and_then(|own| own.members.iter().find(|own| own.node_id == member.node_id));
+        if let Some(ids) = own.and_then(|own| own.facts.get(CONNECTED)) {
+            member.facts.insert(CONNECTED.into(), ids.clone());
+        }
+    }
+    Some(view)
 }
 
 /// The endpoint and status of the leader with the highest term.
@@ -63,6 +107,8 @@ pub(crate) fn leader(nodes: &[(String, Result<NodeStatus, Error>)]) -> Option<(&
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
+
     use gossip_client::{Client, Options, Role};
 
     use super::*;
@@ -71,10 +117,19 @@ mod tests {
     /// learner, dead according to gossip, a second endpoint of the leader, or foreign (of another cluster). A capital
     /// letter means that the node is also low on disk space.
     fn verdict(letters: &str) -> Value {
+        verdict_without_links(letters, &[])
+    }
+
+    /// Only the nodes at the start of a missing link report their connections.
+    fn verdict_without_links(letters: &str, missing: &[(u64, u64)]) -> Value {
         let mut view = ClusterView::default();
         let mut nodes = Vec::new();
         for (node_id, letter) in (1..).zip(letters.chars()) {
-            let facts = [(DISK_LOW.into(), letter.is_uppercase().to_string())].into();
+            let mut facts = HashMap::from([(DISK_LOW.into(), letter.is_uppercase().to_string())]);
+            if missing.iter().any(|(from, _)| *from == node_id) {
+                let reached = (1..=9).filter(|to| !missing.contains(&(node_id, *to)));
+                facts.insert(CONNECTED.into(), reached.map(|to| to.to_string()).collect::<Vec<_>>().join(","));
+            }
             let letter = letter.to_ascii_lowercase();
             let health = if letter == 'g' { Health::Dead } else { Health::Alive };
             view.members.push(Member {
@@ -110,6 +165,17 @@ mod tests {
             assert_eq!(verdict(letters), Value::Null, "{letters}");
         }
         assert_eq!(majority(&[], None).json["may_stop_one"], Value::Null);
+    }
+
+    #[test]
+    fn the_remaining_majority_must_be_connected_in_both_directions() {
+        for letters in ["rrr", "rra", "rrrr", "rrrrd"] {
+            assert_eq!(verdict_without_links(letters, &[(3, 2)]), json!(false), "{letters}");
+        }
+        assert_eq!(verdict_without_links("rrrrr", &[(3, 2)]), json!(true));
+        assert_eq!(verdict_without_links("rrrra", &[(3, 2)]), Value::Null);
+        // Without the leader, node 2 reaches a majority, but the others may have longer logs.
+        assert_eq!(verdict_without_links("rrrrr", &[(3, 4), (3, 5), (4, 5)]), json!(false));
     }
 
     #[test]
