@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{Either, select};
 use gossip_tls::Dialer;
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 
@@ -16,6 +17,7 @@ use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::flow::Flow;
+use crate::learned::Learned;
 
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +45,8 @@ pub(crate) struct Choice {
 ///
 /// A leader hint contains the address that nodes use among themselves. Behind published ports or NAT, a client cannot
 /// reach that address, but may reach the same node through one of its own endpoints. So an unresponsive address is
-/// skipped until it responds again, and calls rotate through the endpoints meanwhile.
+/// skipped until it responds again, and calls rotate through the endpoints meanwhile. The members' own addresses join
+/// that rotation only when no endpoint serves.
 #[derive(Debug)]
 pub(crate) struct Pool {
     endpoints: Vec<String>,
@@ -70,6 +73,11 @@ struct State {
     turns: u64,
     /// For each endpoint, the value of `turns` when the client last switched away from it.
     left: HashMap<String, u64>,
+    /// How many times the favourite has changed since a call last succeeded.
+    switches: usize,
+    learned: Learned,
+    /// The connection of the last successful call, and the task that began to follow the members there.
+    follower: (Weak<Connection>, JoinSet<()>),
     /// The remaining time budget for releasing leases at runtime shutdown.
     last_wait: Duration,
 }
@@ -149,6 +157,9 @@ impl Pool {
             failing: HashMap::new(),
             turns: 0,
             left: HashMap::new(),
+            switches: 0,
+            learned: Learned::default(),
+            follower: Default::default(),
             last_wait: LAST_WAIT,
         });
         Ok(Pool {
@@ -192,6 +203,50 @@ impl Pool {
         self.has_succeeded.store(true, Ordering::Relaxed);
     }
 
+    /// Records that the chosen node has served a call. On another connection than before, `follow` replaces the task that
+    /// follows the members.
+    pub(crate) fn note_served<F>(&self, connection: &Arc<Connection>, follow: impl FnOnce() -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut state = self.lock();
+        state.switches = 0;
+        if state.follower.0.as_ptr() != Arc::as_ptr(connection) {
+            let _entered = self.background.get().map(Handle::enter);
+            let mut task = JoinSet::new();
+            task.spawn(follow());
+            state.follower = (Arc::downgrade(connection), task);
+        }
+    }
+
+    /// Records the members' addresses, as the node at `from` has reported them.
+    pub(crate) fn learn(&self, from: &String, cluster: &str, addresses: Vec<String>) {
+        let removed = self.lock().learned.replace(cluster, addresses);
+        self.confirm(from, cluster);
+        // A removed node's machine may be switched off, and would cost a call a timeout.
+        removed.iter().filter(|address| self.endpoints.contains(address)).for_each(|address| self.is_silent(address));
+    }
+
+    /// Records that a node of `cluster` has responded at this address.
+    pub(crate) fn confirm(&self, address: &String, cluster: &str) {
+        self.lock().learned.confirm(address, cluster);
+    }
+
+    /// Whether a node of `cluster` at this address is one of ours. Only the endpoints decide which cluster that is.
+    pub(crate) fn accepts(&self, address: &String, cluster: &str) -> bool {
+        let learned = &self.lock().learned;
+        self.endpoints.contains(address) || learned.addresses.is_empty() || learned.cluster == cluster
+    }
+
+    /// The endpoints, and then the other members' addresses. Unresponsive ones come last.
+    pub(crate) fn known_addresses(&self) -> Vec<String> {
+        let state = self.lock();
+        let learned = state.learned.addresses.iter().filter(|address| !self.endpoints.contains(address));
+        let mut addresses: Vec<String> = self.endpoints.iter().chain(learned).cloned().collect();
+        addresses.sort_by_key(|address| state.silent.contains_key(address));
+        addresses
+    }
+
     /// Whether the client's credentials were ever accepted.
     pub(crate) fn has_succeeded(&self) -> bool {
         self.has_succeeded.load(Ordering::Relaxed)
@@ -229,7 +284,12 @@ impl Pool {
                 state.leave(&failed, &self.endpoints);
             }
         }
-        Choice { address: state.favourite.clone(), forward, look_at: state.due() }
+
+        let mut look_at = state.due();
+        if state.have_all_failed(&self.endpoints) {
+            look_at.extend(state.learned.due(&self.endpoints));
+        }
+        Choice { address: state.favourite.clone(), forward, look_at }
     }
 
     /// Marks this address as unresponsive. Other addresses are used until [`Pool::answers`] is called.
@@ -283,7 +343,7 @@ impl Pool {
         if !old.has_responded() && self.endpoints.len() > 1 {
             return;
         }
-        let is_due = self.endpoints.contains(&old.address)
+        let is_due = self.known_addresses().contains(&old.address)
             && self.lock().failing.entry(old.address.clone()).or_insert(Failing::new(tolerance)).is_due(tolerance);
         let Some(Ok(new)) = is_due.then(|| self.open(&old.address, |channel| old.replacement(channel))) else { return };
 
@@ -313,7 +373,7 @@ impl Pool {
 
     /// A firewall that has lost one connection has probably lost all. Each would otherwise cost a call a timeout.
     fn reconnect_all_except(self: &Arc<Self>, replaced: &str) {
-        for address in self.endpoints.iter().filter(|address| *address != replaced) {
+        for address in self.known_addresses().iter().filter(|address| *address != replaced) {
             let connection = self.lock().channels.get(address).cloned();
             if let Some(connection) = connection {
                 self.reconnect(&connection, Duration::ZERO);
@@ -335,17 +395,24 @@ impl State {
     /// Switches to the least recently used endpoint. Unresponsive endpoints are chosen last.
     fn leave(&mut self, address: &str, endpoints: &[String]) {
         self.turns += 1;
-        if endpoints.iter().any(|endpoint| endpoint == address) {
+        if endpoints.iter().chain(self.learned.confirmed()).any(|endpoint| endpoint == address) {
             self.left.insert(address.to_string(), self.turns);
         }
         if self.favourite == address {
+            self.switches += 1;
+            let learned = if self.have_all_failed(endpoints) { self.learned.confirmed() } else { &[] };
             let turn = |endpoint: &&String| {
                 (self.silent.contains_key(*endpoint), self.left.get(*endpoint).copied().unwrap_or_default())
             };
-            if let Some(next) = endpoints.iter().min_by_key(turn) {
+            if let Some(next) = endpoints.iter().chain(learned).min_by_key(turn) {
                 self.favourite.clone_from(next);
             }
         }
+    }
+
+    /// Whether no endpoint responds, or each has had a turn since the last success.
+    fn have_all_failed(&self, endpoints: &[String]) -> bool {
+        self.switches > endpoints.len() || endpoints.iter().all(|endpoint| self.silent.contains_key(endpoint))
     }
 
     /// The unresponsive addresses that are due for a probe.
@@ -386,173 +453,4 @@ fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::io::copy_bidirectional;
-    use tokio::net::{TcpListener, TcpStream};
-    use tokio::sync::Notify;
-    use tokio::time::{sleep, timeout};
-    use tonic::service::Routes;
-    use tonic::transport::Server;
-    use tonic::transport::server::TcpIncoming;
-
-    use super::*;
-
-    fn pool(endpoints: &[&str]) -> Result<Pool, Error> {
-        Pool::new(endpoints.iter().map(ToString::to_string).collect(), Duration::from_secs(1), Dialer::default())
-    }
-
-    fn away(address: &str) -> Direction {
-        Direction::Away(address.into())
-    }
-
-    fn to(leader: &str, from: &str) -> Direction {
-        Direction::To { leader: leader.into(), from: from.into() }
-    }
-
-    #[test]
-    fn the_pool_keeps_a_node_follows_hints_and_rotates_after_failures() {
-        let pool = pool(&["a:1", "http://b:2/", "c:3"]).unwrap();
-        let ask = |direction| pool.choose(direction).address;
-        assert_eq!(ask(Direction::Stay), "a:1");
-        assert_eq!(ask(away("a:1")), "b:2");
-        assert_eq!(ask(away("a:1")), "b:2", "another call already switched addresses");
-        assert_eq!(ask(to("c:3", "b:2")), "c:3");
-        assert_eq!(ask(away("c:3")), "a:1");
-        assert_eq!(ask(to("d:4", "a:1")), "d:4", "the leader need not be a configured endpoint");
-        assert_eq!(ask(away("d:4")), "b:2", "must not return to the node that sent the hint");
-        assert_eq!(ask(Direction::Stay), "b:2");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_unreachable_leader_is_tried_through_the_other_endpoints() {
-        let pool = pool(&["a:1", "b:2", "c:3"]).unwrap();
-        pool.is_silent("internal:1");
-        let mut asked = Vec::new();
-        for _ in 0..3 {
-            let from = pool.choose(Direction::Stay).address;
-            let Choice { address, forward, look_at } = pool.choose(to("internal:1", &from));
-            assert!(forward && look_at.is_empty());
-            asked.push(address);
-        }
-        assert_eq!(asked, ["b:2", "c:3", "a:1"]);
-
-        tokio::time::advance(FIRST_PAUSE).await;
-        assert_eq!(pool.choose(to("internal:1", "a:1")).look_at, ["internal:1"]);
-        assert!(pool.choose(to("internal:1", "b:2")).look_at.is_empty(), "only one probe at a time");
-        pool.answers("internal:1");
-        let choice = pool.choose(to("internal:1", "c:3"));
-        assert_eq!((&choice.address[..], choice.forward), ("internal:1", false));
-    }
-
-    #[test]
-    fn unresponsive_endpoints_are_tried_last() {
-        let pool = pool(&["a:1", "b:2", "c:3"]).unwrap();
-        pool.is_silent("a:1");
-        assert_eq!(pool.choose(Direction::Stay).address, "b:2", "a new call skips unresponsive nodes");
-        assert_eq!(pool.choose(away("b:2")).address, "c:3");
-        assert_eq!(pool.choose(away("c:3")).address, "b:2");
-        pool.is_silent("b:2");
-        pool.is_silent("c:3");
-        assert_eq!(pool.choose(away("b:2")).address, "a:1", "if none responds, all are tried in turn");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn new_connections_wait_for_an_election_and_back_off() {
-        let tolerance = Duration::from_millis(500);
-        let mut failing = Failing::new(tolerance);
-        for _ in 0..2 {
-            let mut due = Vec::new();
-            for tenth in 0..150 {
-                due.extend(failing.is_due(tolerance).then_some(tenth));
-                tokio::time::advance(Duration::from_millis(100)).await;
-            }
-            assert_eq!(due, [5, 7, 11, 19, 35, 67, 107, 147]);
-            tokio::time::advance(Failing::LONGEST_PAUSE).await;
-        }
-    }
-
-    #[test]
-    fn one_string_may_list_several_endpoints() {
-        assert_eq!(pool(&["a:1, http://b:2/,", "[::1]:3"]).unwrap().endpoints(), ["a:1", "b:2", "[::1]:3"]);
-    }
-
-    #[test]
-    fn errors_name_the_invalid_endpoint() {
-        for (endpoints, part) in [
-            (&[][..], "at least one"),
-            (&["a:1", "b"][..], "`b`"),
-            (&["not a host:1"][..], "not a"),
-            (&["::1:7001"][..], "[::1]:7001"),
-            (&["n1=a:1"][..], "host:port"),
-            (&["a:0"][..], "host:port"),
-        ] {
-            let error = pool(endpoints).unwrap_err();
-            assert_eq!(error.reason, "INVALID_ARGUMENT");
-            assert!(error.definite && error.message.contains(part), "{error}");
-        }
-    }
-
-    #[test]
-    fn every_follower_is_asked_to_forward_while_the_leader_is_unreachable() {
-        let pool = pool(&["leader:1", "follower:2", "isolated:3"]).unwrap();
-        let ask = |direction| {
-            let choice = pool.choose(direction);
-            (choice.address, choice.forward)
-        };
-        pool.is_silent("leader:1");
-
-        assert_eq!(ask(away("leader:1")), ("follower:2".into(), false));
-        assert_eq!(ask(to("leader:1", "follower:2")), ("isolated:3".into(), true));
-        assert_eq!(ask(away("isolated:3")), ("follower:2".into(), true));
-
-        pool.answers("leader:1");
-        assert_eq!(ask(away("follower:2")), ("leader:1".into(), false));
-    }
-
-    /// Starts a server behind a firewall. The connections that are open at a `reset` stay silent afterwards.
-    async fn server_behind_firewall(reset: Arc<Notify>) -> String {
-        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server_address = server.local_addr().unwrap();
-        tokio::spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(TcpIncoming::from(server)));
-
-        let firewall = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = firewall.local_addr().unwrap().to_string();
-        tokio::spawn(async move {
-            while let Ok((mut outside, _)) = firewall.accept().await {
-                let mut inside = TcpStream::connect(server_address).await.unwrap();
-                let reset = Arc::clone(&reset);
-                tokio::spawn(async move {
-                    tokio::select! {
-                        biased;
-                        () = reset.notified() => std::future::pending().await,
-                        _ = copy_bidirectional(&mut outside, &mut inside) => {}
-                    }
-                });
-            }
-        });
-        address
-    }
-
-    #[tokio::test]
-    async fn one_dead_connection_makes_the_pool_replace_the_others() {
-        let reset = Arc::new(Notify::new());
-        let first = server_behind_firewall(Arc::clone(&reset)).await;
-        let second = server_behind_firewall(Arc::clone(&reset)).await;
-        let pool = Arc::new(pool(&[&first, &second]).unwrap());
-        let used = pool.connection(&first).unwrap();
-        let idle = pool.connection(&second).unwrap();
-        assert!(used.probe().await && idle.probe().await);
-
-        reset.notify_waiters();
-        pool.reconnect(&used, Duration::ZERO);
-
-        let replaced = async {
-            while Arc::ptr_eq(&pool.connection(&second).unwrap(), &idle) {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        timeout(Duration::from_secs(20), replaced).await.expect("the idle connection is replaced");
-        assert!(pool.connection(&first).unwrap().probe().await);
-        assert!(pool.connection(&second).unwrap().probe().await);
-    }
-}
+mod tests;

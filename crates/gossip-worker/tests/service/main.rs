@@ -28,6 +28,7 @@ mod kit;
 mod leadership;
 mod levels;
 mod life;
+mod lifecycle;
 mod loading;
 mod locks;
 mod logs;

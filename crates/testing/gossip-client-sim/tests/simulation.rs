@@ -101,6 +101,19 @@ fn a_node_that_applies_an_entry_differently_stops_serving() {
     assert!(output.contains("differs from the majority, and has stopped serving"), "{output}");
 }
 
+/// Each sweep ends with its first failure.
+#[test]
+fn the_faults_of_a_clusters_life_are_found() {
+    for (mutant, words) in [
+        ("lone-founder-starts-again", "VIOLATION"),
+        ("outsider-believed", "it exited"),
+        ("change-commit-not-stored", "had no leader"),
+    ] {
+        let output = Folder::new().run(1, &format!("sweep --lifecycle --seeds 25 --mutant {mutant}"));
+        assert!(output.contains(words), "{mutant}: {output}");
+    }
+}
+
 /// Each clock skew requests a transfer. If the partition cuts off its target, the old leader rejects writes and stays.
 #[test]
 fn a_failed_leadership_transfer_is_no_violation() {

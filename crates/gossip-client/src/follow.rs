@@ -1,0 +1,90 @@
+//! Follows the cluster's members in the background, so that a client outlives the nodes that it was configured with.
+//!
+//! One request waits at the node that the client uses, until the members change. It causes no traffic meanwhile.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
+use gossip_proto::{KNOWN_MEMBERS, v1};
+use tokio::time::{sleep, timeout};
+use tonic::Request;
+
+use crate::bytes_codec::LARGEST_ANSWER;
+use crate::endpoints::Pool;
+use crate::token::Token;
+
+/// A short-lived client sends nothing, and after a fail-over the calls come first.
+const START_DELAY: Duration = Duration::from_secs(1);
+/// The pause between requests doubles while they bring nothing new, as those to a node up to 0.6.0 do.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// It holds the pool only between two requests, so it does not keep a dropped client alive.
+pub(crate) struct Follower {
+    pool: Weak<Pool>,
+    token: Option<Token>,
+    pause: Duration,
+}
+
+impl Follower {
+    pub(crate) fn new(pool: &Arc<Pool>, token: Option<Token>) -> Self {
+        Follower { pool: Arc::downgrade(pool), token, pause: FIRST_PAUSE }
+    }
+
+    /// Begins at `first`. If that node stops, it continues at any other that is known.
+    pub(crate) async fn run(mut self, first: String) {
+        sleep(START_DELAY).await;
+        self.follow(&first).await;
+        while let Some(addresses) = self.pool.upgrade().map(|pool| pool.known_addresses()) {
+            for address in &addresses {
+                self.follow(address).await;
+            }
+            self.wait().await;
+        }
+    }
+
+    /// Returns when the node at this address is of no use.
+    async fn follow(&mut self, address: &String) -> Option<()> {
+        let channel = self.pool.upgrade()?.connection(address).ok()?.channel.clone();
+        let mut service = ClusterServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER);
+        let status = service.status(self.request(v1::StatusRequest {}));
+        let status = timeout(STATUS_TIMEOUT, status).await.ok()?.ok()?.into_inner();
+        // A node that is not ready may have been removed long ago.
+        if !status.ready || !self.pool.upgrade()?.accepts(address, &status.cluster_id) {
+            return None;
+        }
+
+        let mut known = Vec::new();
+        loop {
+            let mut request = self.request(v1::MembersRequest {});
+            request.metadata_mut().insert(KNOWN_MEMBERS, known.join(",").parse().ok()?);
+            let members = service.members(request).await.ok()?.into_inner().members;
+
+            // An empty response announces a change.
+            let addresses: Vec<String> = members.into_iter().map(|member| member.address).collect();
+            if addresses != known {
+                self.pause = FIRST_PAUSE;
+            }
+            if !addresses.is_empty() {
+                known = addresses;
+                self.pool.upgrade()?.learn(address, &status.cluster_id, known.clone());
+            }
+            self.wait().await;
+        }
+    }
+
+    async fn wait(&mut self) {
+        sleep(self.pause).await;
+        self.pause = LONGEST_PAUSE.min(2 * self.pause);
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("authorization", token.fresh());
+        }
+        request
+    }
+}

@@ -1,0 +1,53 @@
+//! The members' addresses that a client has learned from the cluster.
+//!
+//! Behind NAT or a proxy they may be unreachable, or lead to another cluster. So no call goes to one before it has
+//! answered a probe as a node of this cluster.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(crate) struct Learned {
+    pub(crate) cluster: String,
+    pub(crate) addresses: Vec<String>,
+    /// The addresses that have answered.
+    confirmed: Vec<String>,
+    probed: Option<Instant>,
+}
+
+impl Learned {
+    /// Replaces the addresses, and returns those of the members that were removed.
+    pub(crate) fn replace(&mut self, cluster: &str, addresses: Vec<String>) -> Vec<String> {
+        if self.cluster != cluster {
+            *self = Learned { cluster: cluster.into(), ..Learned::default() };
+        }
+        self.confirmed.retain(|address| addresses.contains(address));
+        let mut removed = std::mem::replace(&mut self.addresses, addresses);
+        removed.retain(|address| !self.addresses.contains(address));
+        removed
+    }
+
+    /// Records that a node of `cluster` has answered at this address.
+    pub(crate) fn confirm(&mut self, address: &String, cluster: &str) {
+        if self.cluster == cluster && self.addresses.contains(address) && !self.confirmed.contains(address) {
+            self.confirmed.push(address.clone());
+        }
+    }
+
+    pub(crate) fn confirmed(&self) -> &[String] {
+        &self.confirmed
+    }
+
+    /// The unconfirmed addresses, unless they were probed recently.
+    pub(crate) fn due(&mut self, endpoints: &[String]) -> Vec<String> {
+        if self.probed.is_some_and(|probed| probed.elapsed() < PROBE_INTERVAL) {
+            return Vec::new();
+        }
+        self.probed = Some(Instant::now());
+        let is_due = |address: &&String| !self.confirmed.contains(address) && !endpoints.contains(address);
+        self.addresses.iter().filter(is_due).cloned().collect()
+    }
+}

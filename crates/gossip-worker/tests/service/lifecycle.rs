@@ -1,0 +1,193 @@
+//! Lost disks, old nodes, restores and wrong addresses in a cluster whose members have changed.
+
+use std::fs;
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, OpId, Options};
+use nix::sys::signal::Signal;
+
+use crate::kit::{Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, until};
+
+fn addresses(cluster: &Cluster) -> Vec<String> {
+    cluster.nodes.iter().map(|node| node.address.clone()).collect()
+}
+
+/// Runs `gossipctl` with all nodes as its endpoints, and returns its standard output.
+fn output(cluster: &Cluster, args: &[&str]) -> String {
+    let done = gossipctl(&addresses(cluster), &[args, &["--timeout", "60s"]].concat());
+    String::from_utf8(done.stdout).unwrap()
+}
+
+async fn until_voter(cluster: &Cluster, index: usize) {
+    let name = &cluster.nodes[index].name;
+    until(&format!("{name} to vote"), async || {
+        let members = cluster.at(index).members().await.unwrap_or_default();
+        members.iter().any(|member| member.node == *name && member.voter)
+    })
+    .await;
+}
+
+/// Adds the next node, and returns what `gossipctl add` printed.
+async fn grow(cluster: &mut Cluster) -> String {
+    let name = format!("n{}", cluster.nodes.len() + 1);
+    let address = free_addresses(1).remove(0);
+    let printed = output(cluster, &["add", &name, &address]);
+    let seeds = addresses(cluster).join(",");
+    cluster.nodes.push(Node::new(cluster.folder.path(), &name, &address, &["--join", &seeds]));
+    until_voter(cluster, cluster.nodes.len() - 1).await;
+    printed
+}
+
+async fn grown_from_one_founder() -> Cluster {
+    let mut cluster = Cluster::start(1, &[]).await;
+    cluster.prepare(1).await;
+    grow(&mut cluster).await;
+    grow(&mut cluster).await;
+    cluster
+}
+
+fn wipe(cluster: &mut Cluster, index: usize) {
+    cluster.nodes[index].kill();
+    fs::remove_dir_all(cluster.folder.path().join(&cluster.nodes[index].name)).unwrap();
+}
+
+/// Starts a stopped lone founder with these `--join` addresses.
+fn start_founder(cluster: &mut Cluster, seeds: &[String]) {
+    let address = cluster.nodes[0].address.clone();
+    let flags = ["--peers", &format!("n1={address}"), "--join", &seeds.join(",")];
+    cluster.nodes[0] = Node::new(cluster.folder.path(), "n1", &address, &flags);
+}
+
+#[tokio::test]
+async fn a_lone_founder_without_its_disk_waits_for_its_seeds_and_then_for_its_replacement() {
+    let mut cluster = grown_from_one_founder().await;
+    wipe(&mut cluster, 0);
+    cluster.nodes[1..].iter().for_each(Node::pause);
+    let seeds = addresses(&cluster);
+    start_founder(&mut cluster, &seeds);
+
+    until("the advice", async || cluster.nodes[0].log().contains("start it once without that address")).await;
+    let refused = cluster.long_attempt_at(0).create_run(OpId::random(), "second", Vec::new()).await.unwrap_err();
+    assert!(refused.definite && refused.message.contains("n1 has no data"), "{refused}");
+    assert!(!cluster.folder.path().join("n1").exists());
+
+    cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::SIGCONT));
+    until("n1 to wait", async || cluster.nodes[0].log().contains("joins once it is replaced")).await;
+    assert!(output(&cluster, &["replace", "n1"]).contains("n1 can rejoin"));
+    until_voter(&cluster, 0).await;
+    cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap();
+}
+
+#[tokio::test]
+async fn founders_start_with_other_names_for_themselves_in_join() {
+    for count in [1, 3] {
+        let addresses = free_addresses(count);
+        let aliases = addresses.join(",").replace("127.0.0.1", "localhost");
+        assert!(aliases.contains("localhost"));
+        Cluster::spawn(addresses, &["--join", &aliases], None, |_| Vec::new()).ready().await;
+    }
+}
+
+#[tokio::test]
+async fn growing_asks_for_join_on_a_lone_founder_until_it_has_one() {
+    const ADVICE: &str = "warning: n1 is the only founder";
+    let mut cluster = Cluster::start(1, &[]).await;
+    cluster.settled().await;
+    let is_published = async || cluster.client.members().await.unwrap()[0].facts.contains_key("join-missing");
+    until("the founder's entry", is_published).await;
+    assert!(!output(&cluster, &["status"]).contains(ADVICE));
+
+    assert!(grow(&mut cluster).await.contains(ADVICE));
+    until("the warning", async || output(&cluster, &["status"]).contains(ADVICE)).await;
+
+    cluster.nodes[0].kill();
+    let seeds = addresses(&cluster);
+    start_founder(&mut cluster, &seeds);
+    cluster.ready().await;
+    until("the end of the warning", async || !output(&cluster, &["status"]).contains(ADVICE)).await;
+}
+
+#[tokio::test]
+async fn a_lone_founder_without_its_disk_or_join_stops_when_its_cluster_reaches_it() {
+    let mut cluster = grown_from_one_founder().await;
+    wipe(&mut cluster, 0);
+    cluster.nodes[0].start();
+    assert_eq!(cluster.nodes[0].ended().code(), Some(2));
+    assert!(cluster.nodes[0].log().contains("has seen n1 with a different data folder"), "{}", cluster.nodes[0].log());
+    assert!(!cluster.nodes[1..].iter_mut().any(Node::has_ended));
+}
+
+#[tokio::test]
+async fn a_node_of_an_earlier_cluster_is_told_why_it_is_rejected_and_stops_nobody() {
+    for founders in [1, 3] {
+        let mut cluster = Cluster::start(founders, &[]).await;
+        grow(&mut cluster).await;
+        cluster.nodes[founders].kill();
+        (0..founders).for_each(|index| wipe(&mut cluster, index));
+        cluster.nodes[..founders].iter_mut().for_each(Node::start);
+        cluster.ready().await;
+
+        cluster.nodes[founders].start();
+        until("the reason", async || cluster.nodes[founders].log().contains("belong to different clusters")).await;
+
+        // The new cluster gives the same id to that name, and then contacts the old node itself.
+        let Node { name, address, .. } = &cluster.nodes[founders];
+        cluster.client.add_node(name, address).await.unwrap();
+        let is_rejected = |line: &str| line.contains("cannot connect to a peer") && line.contains("has seen n1");
+        until("the old node's rejection", async || cluster.nodes[0].log().lines().any(is_rejected)).await;
+
+        wipe(&mut cluster, founders);
+        cluster.nodes[founders].start();
+        until_voter(&cluster, founders).await;
+        assert!(!cluster.nodes.iter_mut().any(Node::has_ended));
+    }
+}
+
+#[tokio::test]
+async fn a_restored_node_with_the_flags_of_its_earlier_cluster_names_the_right_ones() {
+    let cluster = Cluster::start(1, &[]).await;
+    let [backup, data] = ["backup", "restored"].map(|name| cluster.folder.path().join(name).display().to_string());
+    output(&cluster, &["backup", &backup]);
+    let address = free_addresses(1).remove(0);
+    let peers = format!("n1=a:1,n2={address},n4=c:1");
+    assert!(run_to_end(&["restore", &backup, "--data", &data, "--id", "n2", "--peers", &peers]).status.success());
+
+    for earlier in [["--join", "a:1"], ["--peers", &peers.replace("n4", "n3")]] {
+        let refused = run_to_end(&[&["--id", "n2", "--listen", &address, "--data", &data], &earlier[..]].concat());
+        let message = String::from_utf8(refused.stderr).unwrap();
+        assert!(message.trim_end().ends_with(&format!("start it with --peers {peers}")), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn status_allows_no_stop_while_two_followers_cannot_reach_each_other() {
+    let mut cluster = Cluster::start(3, &[STABLE_LEADER]).await;
+    until("a spare node", async || output(&cluster, &["status"]).contains("may stop: yes")).await;
+    cluster.client.transfer_leader(Some("n1")).await.unwrap();
+
+    let detour = format!("--peer-via=n2={}", free_addresses(1)[0]);
+    cluster.nodes[2].restart_with(&["--unsafe-testing".into(), detour]);
+    until("the missing link", async || {
+        let status = output(&cluster, &["status"]);
+        assert!(!status.contains("may stop: yes"), "{status}");
+        status.contains("may stop: no (3 of 3 voters healthy, n3 cannot reach n2)")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_idle_client_outlives_its_only_endpoint() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    cluster.prepare(1).await;
+    let idle = Client::connect(addresses(&cluster), Options { deadline: TEST_TIMEOUT, ..Options::default() });
+    let idle = idle.await.unwrap();
+    grow(&mut cluster).await;
+
+    // A client begins to follow the members a second after its first call, and nothing shows when it has learned them.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(output(&cluster, &["remove", "n1"]).contains("n1 is removed"));
+    assert_eq!(cluster.nodes[0].ended().code(), Some(0));
+
+    idle.get_run(RUN, Consistency::Linearizable).await.unwrap();
+    assert_eq!(idle.endpoints(), &addresses(&cluster)[..1]);
+}
