@@ -274,6 +274,12 @@ pub const OF_PROPERTIES: &[Planted] = &[
     of_property("secrets", "scan-drops-last-finding", &[S9]),
 ];
 
+/// The bugs whose nemesis the local tier lacks.
+pub const ONLY_IN_JEPSEN: &[Planted] = &[
+    // Clients that read from the wiped founder see a second cluster, which lacks their runs.
+    row("lone-founder-starts-again", Kind::ShardAcquisition, Nemesis::Reconfigure, &[S8, L]),
+];
+
 /// The nemeses that are not needed to catch any planted bug, each with the reason for keeping it.
 pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
     (

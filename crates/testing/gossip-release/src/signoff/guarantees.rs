@@ -41,7 +41,13 @@ pub(super) fn verdict(guarantee: Property, rows: &[Row]) -> &'static str {
 /// The names of the planted bugs that target this guarantee, and were caught by a run in which it failed.
 pub(super) fn caught(guarantee: Property, rows: &[Row]) -> Vec<&'static str> {
     let caught = rows.iter().filter(|row| row.verdict == Verdict::Mutant(Validity::True) && failed_in(guarantee, row));
-    let bug_of = |row: &Row| mutants::OF_PROPERTIES.iter().chain(mutants::ALL).find(|bug| bug.label() == row.what);
+    let bug_of = |row: &Row| {
+        mutants::OF_PROPERTIES
+            .iter()
+            .chain(mutants::ALL)
+            .chain(mutants::ONLY_IN_JEPSEN)
+            .find(|bug| bug.label() == row.what)
+    };
     rows::distinct(caught.filter_map(bug_of).filter(|bug| is_target_of(guarantee, bug)).map(|bug| bug.name))
 }
 
