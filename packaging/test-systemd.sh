@@ -134,6 +134,9 @@ check_restore() {
     as_operator 'gossipctl run create after-backup'
     fence=$(next_fence)
 
+    # The settings of machines that were replaced: one has joined, and one still names an earlier founder.
+    on n3 "sed -i '/^GOSSIP_PEERS=/d' /etc/gossip/node.env; echo GOSSIP_ADVERTISE=n3:7001 >>/etc/gossip/node.env"
+    on n2 "sed -i 's/n3=n3/n0=n0/' /etc/gossip/node.env"
     follow "$production_page" Restore
     eventually is_healthy
     as_operator 'gossipctl run get before-backup'
