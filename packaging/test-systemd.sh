@@ -136,7 +136,7 @@ check_restore() {
 
     # The settings of machines that were replaced: one has joined, and one still names an earlier founder.
     on n3 "sed -i '/^GOSSIP_PEERS=/d' /etc/gossip/node.env; echo GOSSIP_ADVERTISE=n3:7001 >>/etc/gossip/node.env"
-    on n2 "sed -i 's/n3=n3/n0=n0/' /etc/gossip/node.env"
+    on n2 "sed -i -e '1i GOSSIP_PEERS=n0=n0:7001,n1=n1:7001,n2=n2:7001' -e '/^GOSSIP_PEERS=/d' /etc/gossip/node.env"
     follow "$production_page" Restore
     eventually is_healthy
     as_operator 'gossipctl run get before-backup'
