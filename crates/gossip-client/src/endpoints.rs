@@ -17,7 +17,7 @@ use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::flow::Flow;
-use crate::learned::Learned;
+use crate::learned::{Cluster, Learned};
 
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,7 +220,7 @@ impl Pool {
     }
 
     /// Records the members' addresses, as the node at `from` has reported them.
-    pub(crate) fn learn(&self, from: &String, cluster: &str, addresses: Vec<String>) {
+    pub(crate) fn learn(&self, from: &String, cluster: &Cluster, addresses: Vec<String>) {
         let removed = self.lock().learned.replace(cluster, addresses);
         self.confirm(from, cluster);
         // A removed node's machine may be switched off, and would cost a call a timeout.
@@ -228,14 +228,14 @@ impl Pool {
     }
 
     /// Records that a node of `cluster` has responded at this address.
-    pub(crate) fn confirm(&self, address: &String, cluster: &str) {
+    pub(crate) fn confirm(&self, address: &String, cluster: &Cluster) {
         self.lock().learned.confirm(address, cluster);
     }
 
     /// Whether a node of `cluster` at this address is one of ours. Only the endpoints decide which cluster that is.
-    pub(crate) fn accepts(&self, address: &String, cluster: &str) -> bool {
+    pub(crate) fn accepts(&self, address: &String, cluster: &Cluster) -> bool {
         let learned = &self.lock().learned;
-        self.endpoints.contains(address) || learned.addresses.is_empty() || learned.cluster == cluster
+        self.endpoints.contains(address) || learned.addresses.is_empty() || learned.cluster.matches(cluster)
     }
 
     /// The endpoints, and then the other members' addresses. Unresponsive ones come last.
@@ -284,12 +284,14 @@ impl Pool {
                 state.leave(&failed, &self.endpoints);
             }
         }
+        Choice { address: state.favourite.clone(), forward, look_at: state.due() }
+    }
 
-        let mut look_at = state.due();
-        if state.have_all_failed(&self.endpoints) {
-            look_at.extend(state.learned.due(&self.endpoints));
-        }
-        Choice { address: state.favourite.clone(), forward, look_at }
+    /// The learned addresses to probe now, because no endpoint serves.
+    pub(crate) fn unconfirmed(&self) -> Vec<String> {
+        let mut state = self.lock();
+        let is_searching = state.switches > 0 && state.have_all_failed(&self.endpoints);
+        if is_searching { state.learned.due(&self.endpoints) } else { Vec::new() }
     }
 
     /// Marks this address as unresponsive. Other addresses are used until [`Pool::answers`] is called.

@@ -6,12 +6,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
-use gossip_proto::{KNOWN_MEMBERS, v1};
+use gossip_proto::{FENCE_OFFSET, KNOWN_MEMBERS, v1};
 use tokio::time::{sleep, timeout};
 use tonic::Request;
+use tonic::transport::Channel;
 
 use crate::bytes_codec::LARGEST_ANSWER;
 use crate::endpoints::Pool;
+use crate::learned::Cluster;
 use crate::token::Token;
 
 /// A short-lived client sends nothing, and after a fail-over the calls come first.
@@ -45,17 +47,30 @@ impl Follower {
         }
     }
 
-    /// Returns when the node at this address is of no use.
-    async fn follow(&mut self, address: &String) -> Option<()> {
+    /// Lets calls use a learned address, if a node of their cluster serves there.
+    pub(crate) async fn probe(self, address: String) {
+        if let Some((_, cluster)) = self.connect(&address).await
+            && let Some(pool) = self.pool.upgrade()
+        {
+            pool.confirm(&address, &cluster);
+        }
+    }
+
+    /// Fails unless a ready node of the client's cluster responds. One that is not ready may have been removed long ago.
+    async fn connect(&self, address: &String) -> Option<(ClusterServiceClient<Channel>, Cluster)> {
         let channel = self.pool.upgrade()?.connection(address).ok()?.channel.clone();
         let mut service = ClusterServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER);
-        let status = service.status(self.request(v1::StatusRequest {}));
-        let status = timeout(STATUS_TIMEOUT, status).await.ok()?.ok()?.into_inner();
-        // A node that is not ready may have been removed long ago.
-        if !status.ready || !self.pool.upgrade()?.accepts(address, &status.cluster_id) {
-            return None;
-        }
+        let response = timeout(STATUS_TIMEOUT, service.status(self.request(v1::StatusRequest {}))).await.ok()?.ok()?;
 
+        let fence_offset = response.metadata().get(FENCE_OFFSET).and_then(|offset| offset.to_str().ok()?.parse().ok());
+        let status = response.into_inner();
+        let cluster = Cluster { id: status.cluster_id, fence_offset };
+        (status.ready && self.pool.upgrade()?.accepts(address, &cluster)).then_some((service, cluster))
+    }
+
+    /// Returns when the node at this address is of no use.
+    async fn follow(&mut self, address: &String) -> Option<()> {
+        let (mut service, cluster) = self.connect(address).await?;
         let mut known = Vec::new();
         loop {
             let mut request = self.request(v1::MembersRequest {});
@@ -69,7 +84,7 @@ impl Follower {
             }
             if !addresses.is_empty() {
                 known = addresses;
-                self.pool.upgrade()?.learn(address, &status.cluster_id, known.clone());
+                self.pool.upgrade()?.learn(address, &cluster, known.clone());
             }
             self.wait().await;
         }

@@ -9,9 +9,23 @@ use tokio::time::Instant;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Identifies a cluster. Those with the same flags have the same id, but were founded at different times.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cluster {
+    pub(crate) id: String,
+    /// Nodes up to 0.6.0 do not report it.
+    pub(crate) fence_offset: Option<u64>,
+}
+
+impl Cluster {
+    pub(crate) fn matches(&self, other: &Cluster) -> bool {
+        self.id == other.id && self.fence_offset.zip(other.fence_offset).is_none_or(|(own, other)| own == other)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Learned {
-    pub(crate) cluster: String,
+    pub(crate) cluster: Cluster,
     pub(crate) addresses: Vec<String>,
     /// The addresses that have answered.
     confirmed: Vec<String>,
@@ -20,10 +34,11 @@ pub(crate) struct Learned {
 
 impl Learned {
     /// Replaces the addresses, and returns those of the members that were removed.
-    pub(crate) fn replace(&mut self, cluster: &str, addresses: Vec<String>) -> Vec<String> {
-        if self.cluster != cluster {
-            *self = Learned { cluster: cluster.into(), ..Learned::default() };
+    pub(crate) fn replace(&mut self, cluster: &Cluster, addresses: Vec<String>) -> Vec<String> {
+        if !self.cluster.matches(cluster) {
+            *self = Learned::default();
         }
+        self.cluster = Cluster { fence_offset: cluster.fence_offset.or(self.cluster.fence_offset), ..cluster.clone() };
         self.confirmed.retain(|address| addresses.contains(address));
         let mut removed = std::mem::replace(&mut self.addresses, addresses);
         removed.retain(|address| !self.addresses.contains(address));
@@ -31,8 +46,8 @@ impl Learned {
     }
 
     /// Records that a node of `cluster` has answered at this address.
-    pub(crate) fn confirm(&mut self, address: &String, cluster: &str) {
-        if self.cluster == cluster && self.addresses.contains(address) && !self.confirmed.contains(address) {
+    pub(crate) fn confirm(&mut self, address: &String, cluster: &Cluster) {
+        if self.cluster.matches(cluster) && self.addresses.contains(address) && !self.confirmed.contains(address) {
             self.confirmed.push(address.clone());
         }
     }

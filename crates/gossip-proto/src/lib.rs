@@ -12,5 +12,8 @@ pub mod v1 {
 /// The metadata with which a call of `Members` waits for a change.
 pub const KNOWN_MEMBERS: &str = "gossip-known-members";
 
+/// The metadata of a `Status` response that has the cluster's fence offset.
+pub const FENCE_OFFSET: &str = "gossip-fence-offset";
+
 /// The compiled descriptors, for reflection and for callers that generate no code.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gossip_descriptors.bin"));

@@ -71,18 +71,17 @@ fn unresponsive_endpoints_are_tried_last() {
 async fn a_learned_address_is_used_only_after_the_endpoints_and_once_it_has_answered_for_this_cluster() {
     let pool = pool(&["a:1", "b:2"]).unwrap();
     let [endpoint, member, foreign] = ["a:1", "member:1", "foreign:1"].map(String::from);
-    pool.learn(&endpoint, "ours", vec![endpoint.clone(), member.clone(), foreign.clone()]);
-    let fail = |address| {
-        let choice = pool.choose(away(address));
-        (choice.address, choice.look_at)
-    };
+    let cluster = |id: &str, offset| Cluster { id: id.into(), fence_offset: Some(offset) };
+    pool.learn(&endpoint, &cluster("ours", 1), vec![endpoint.clone(), member.clone(), foreign.clone()]);
+    let fail = |address| (pool.choose(away(address)).address, pool.unconfirmed());
     assert_eq!(fail("a:1"), ("b:2".into(), vec![]));
     assert_eq!(fail("b:2"), ("a:1".into(), vec![]));
     assert_eq!(fail("a:1"), ("b:2".into(), vec![member.clone(), foreign.clone()]));
 
-    pool.confirm(&foreign, "theirs");
+    pool.confirm(&foreign, &cluster("theirs", 1));
+    pool.confirm(&foreign, &cluster("ours", 2));
     assert_eq!(fail("b:2").0, "a:1");
-    pool.confirm(&member, "ours");
+    pool.confirm(&member, &cluster("ours", 1));
     assert_eq!(fail("a:1").0, member);
 
     pool.note_served(&pool.connection(&member).unwrap(), || async {});
