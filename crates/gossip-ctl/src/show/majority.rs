@@ -16,7 +16,9 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
         return Report { json, text: "one more node may stop: unknown (no leader responded)".into() };
     };
 
-    let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|(_, status)| status.as_ref().ok()).collect();
+    // A node without data has no id, and counts like one that is down.
+    let responses = nodes.iter().filter_map(|(_, status)| status.as_ref().ok());
+    let statuses: Vec<&NodeStatus> = responses.filter(|status| status.node_id != 0).collect();
     let cluster = leader(nodes).map(|(_, leader)| &leader.cluster_id);
     let status_of = |voter: &Member| {
         statuses.iter().find(|status| status.node_id == voter.node_id && Some(&status.cluster_id) == cluster)

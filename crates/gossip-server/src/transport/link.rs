@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossip_core::mutants::Mutant;
+use gossip_proto::errors::ErrorDetail;
 use raft::eraftpb::MessageType;
 
 use super::greeter::Greeter;
@@ -61,7 +62,7 @@ pub(super) async fn run(
             }
             End::Refused(refused) => {
                 addresses.failed(peer.id, &peer.address);
-                stop_if_rejected(&refused, &session);
+                let refused = stop_if_rejected(refused, &session);
                 if matches!(refused, Refused::By(_) | Refused::Behind(..)) {
                     slowest = REJECTED_RETRY;
                 }
@@ -77,28 +78,38 @@ pub(super) async fn run(
     }
 }
 
-/// Stops this node if the peer's rejection is fatal. Only a voter with its recorded data folder is believed, because any
-/// other node may belong to an earlier cluster.
-fn stop_if_rejected(refused: &Refused, Session { local, identity_file, peer, core }: &Session<'_>) {
-    let Refused::By(detail) = refused else { return };
+/// Stops this node if the peer's rejection is fatal. Returns the failure to log.
+fn stop_if_rejected(refused: Refused, session: &Session<'_>) -> Refused {
+    let Refused::By(mut detail) = refused else { return refused };
+    let rejection = match &detail.reason[..] {
+        _ if detail.metadata.contains_key(SET_BACK) => PeerRejection::SetBack,
+        "NODE_REMOVED" => PeerRejection::Removed,
+        "NODE_REPLACED" | "LEVEL_UNKNOWN" => PeerRejection::Incompatible,
+        _ => return Refused::By(detail),
+    };
+
+    if is_believed(&detail, session) {
+        session.core.report_rejection(rejection(detail.message.clone()));
+    } else {
+        // The rest of the message would advise replacing this node.
+        let claim = detail.message.split(": ").next().and_then(|claim| claim.split(". ").next()).unwrap_or_default();
+        detail.message =
+            format!("{claim}. This node ignores that, because one of the two may be left over from an earlier cluster");
+    }
+    Refused::By(detail)
+}
+
+/// Only a voter with its recorded data folder is believed, because any other node may belong to an earlier cluster.
+fn is_believed(detail: &ErrorDetail, Session { local, identity_file, peer, core }: &Session<'_>) -> bool {
     let life = detail.metadata.get(LIFE).and_then(|life| life.parse().ok());
-    let Ok(recorded) = life.map_or(Ok(Some(())), |life| identity_file.knows(peer.id, life)) else { return };
+    let Ok(recorded) = life.map_or(Ok(Some(())), |life| identity_file.knows(peer.id, life)) else { return false };
 
     // A node without a snapshot knows only the members that admitted it.
     let members = core.members().borrow().clone();
     let may_vote = members.nodes.is_empty() || is_voter(&members, peer.id);
-    let is_believed = (recorded.is_some() && may_vote) || local.planted.is(Mutant::OutsiderBelieved);
-
-    match &detail.reason[..] {
-        // The peer knows this very folder, so it belongs to this cluster.
-        _ if detail.metadata.contains_key(SET_BACK) => {
-            core.report_rejection(PeerRejection::SetBack(detail.message.clone()))
-        }
-        _ if !is_believed => {}
-        "NODE_REMOVED" => core.report_rejection(PeerRejection::Removed(detail.message.clone())),
-        "NODE_REPLACED" | "LEVEL_UNKNOWN" => core.report_rejection(PeerRejection::Incompatible(detail.message.clone())),
-        _ => {}
-    }
+    // A peer that notices a rollback knows this very folder, so it belongs to this cluster.
+    let knows_this_folder = detail.metadata.contains_key(SET_BACK);
+    (recorded.is_some() && may_vote) || knows_this_folder || local.planted.is(Mutant::OutsiderBelieved)
 }
 
 /// Logs connection failures, and suppresses duplicates.

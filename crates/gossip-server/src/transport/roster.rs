@@ -57,9 +57,9 @@ impl Roster {
         }
 
         // An unknown node may be of an earlier cluster. Its record would keep out the node that later gets this id.
-        let records = !dry_run && !(checks_newcomers && is_unknown(&self.core.members().borrow(), id));
+        let is_provisional = checks_newcomers && is_unknown(&self.core.members().borrow(), id);
         let known = match known {
-            Ok(known) if records => self.remember(hello, known.is_some()).await?,
+            Ok(known) if !dry_run && !is_provisional => self.remember(hello, known.is_some()).await?,
             Ok(_) => Ok(()),
             Err(rejection) => Err(rejection),
         };
@@ -114,7 +114,7 @@ impl Roster {
         let may_be_right = is_unconfirmed && hello.standing.is_none();
         let problem = if knows_other_folder || has_other_offset {
             format!(
-                "{name} and {own} belong to different clusters that were founded alike. Stop the one that is left over"
+                "{name} and {own} belong to different clusters that were founded alike. Either {name} is left over from an earlier cluster, or {own} has lost its disk and founded a new one. Stop the wrong one, and keep its folder"
             )
         } else if is_unknown(&members, hello.from) && *self.core.ready().borrow() && !may_be_right {
             format!(

@@ -6,7 +6,12 @@ use std::time::Duration;
 use gossip_client::{Client, Consistency, OpId, Options};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, until};
+use crate::kit::{
+    Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, retried, run_to_end, until,
+};
+
+/// A client begins to follow the members a second after its first call, and nothing shows when it has learned them.
+const TIME_TO_LEARN: Duration = Duration::from_secs(5);
 
 fn addresses(cluster: &Cluster) -> Vec<String> {
     cluster.nodes.iter().map(|node| node.address.clone()).collect()
@@ -135,6 +140,7 @@ async fn a_node_of_an_earlier_cluster_is_told_why_it_is_rejected_and_stops_nobod
         cluster.client.add_node(name, address).await.unwrap();
         let is_rejected = |line: &str| line.contains("cannot connect to a peer") && line.contains("has seen n1");
         until("the old node's rejection", async || cluster.nodes[0].log().lines().any(is_rejected)).await;
+        assert!(!cluster.nodes[0].log().contains("gossipctl replace n1"), "{}", cluster.nodes[0].log());
 
         wipe(&mut cluster, founders);
         cluster.nodes[founders].start();
@@ -176,6 +182,36 @@ async fn status_allows_no_stop_while_two_followers_cannot_reach_each_other() {
 }
 
 #[tokio::test]
+async fn followers_reach_each_other_after_all_nodes_have_moved() {
+    let mut cluster = grown_from_one_founder().await;
+    cluster.nodes.iter_mut().for_each(Node::kill);
+
+    let moved = free_addresses(3);
+    let peers = format!("n1={}", moved[0]);
+    for (index, address) in moved.iter().enumerate() {
+        let flags = if index == 0 { ["--peers", &peers] } else { ["--join", &moved[0]] };
+        cluster.nodes[index] = Node::new(cluster.folder.path(), &format!("n{}", index + 1), address, &flags);
+    }
+    until("a spare node", async || output(&cluster, &["status"]).contains("may stop: yes")).await;
+}
+
+/// As behind a tunnel, the member's own address leads to another cluster, which even has the same flags.
+#[tokio::test]
+async fn a_client_does_not_follow_a_learned_address_into_another_cluster() {
+    let other = Cluster::start(1, &[]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let address = free_addresses(1).remove(0);
+    let mut node = Node::new(folder.path(), "n1", &address, &["--peers", &format!("n1={}", other.nodes[0].address)]);
+    let client = Client::lazy(vec![address], Options::default()).unwrap();
+    retried(async || client.create_run(OpId::again(1), RUN, Vec::new()).await).await.unwrap();
+
+    tokio::time::sleep(TIME_TO_LEARN).await;
+    node.kill();
+    let error = client.create_run(OpId::random(), "lost", Vec::new()).await.unwrap_err();
+    assert!(error.is_passing(), "{error}");
+}
+
+#[tokio::test]
 async fn an_idle_client_outlives_its_only_endpoint() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
@@ -183,8 +219,7 @@ async fn an_idle_client_outlives_its_only_endpoint() {
     let idle = idle.await.unwrap();
     grow(&mut cluster).await;
 
-    // A client begins to follow the members a second after its first call, and nothing shows when it has learned them.
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    tokio::time::sleep(TIME_TO_LEARN).await;
     assert!(output(&cluster, &["remove", "n1"]).contains("n1 is removed"));
     assert_eq!(cluster.nodes[0].ended().code(), Some(0));
 
