@@ -152,6 +152,12 @@ impl Node {
         let timeout = request.metadata().get("grpc-timeout").map(|text| text.to_str().unwrap().to_string());
         let forward = request.metadata().get("gossip-forward").is_some_and(|value| value == "1");
         let request = request.into_inner();
+
+        // The script is for calls, which have a timeout. A client also asks for the status in the background.
+        if method == "status" && timeout.is_none() {
+            return Ok(Response::new(good(request)));
+        }
+
         self.inner.seen.lock().unwrap().push(Seen { method, op_id: op_id(&request), timeout, forward });
         self.inner.asked.notify_waiters();
         let reply = self.inner.script.lock().unwrap().pop_front();
