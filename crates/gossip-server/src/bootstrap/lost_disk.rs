@@ -82,7 +82,7 @@ fn is_founder(status: &v1::StatusResponse, founders: &[Member], own_name: &str) 
     founder.is_some_and(|founder| status.node_id == 0 || (status.node_id == founder.id && founder.name != own_name))
 }
 
-/// Warns whenever this node is a lone founder that would have nobody to ask, although the cluster has grown.
+/// Warns if this node is the only founder, the cluster has other members, and `--join` names no other node.
 pub(crate) async fn warn_if_unprotected(settings: Settings, core: Handle, gossip: GossipView) {
     let Some(founders) = settings.cluster.founders.as_ref().map(|founders| &founders.nodes) else { return };
     if founders.len() > 1 || !other_seeds(&settings, founders).is_empty() {

@@ -19,8 +19,10 @@ use crate::system::os::thread;
 
 /// Admits the peers of one node.
 ///
-/// An id that was assigned but is no longer in the member list belongs to a removed node. A higher id is accepted while
-/// this node is not ready, because a node that is far behind learns of new members only from their messages.
+/// An id that was assigned but is no longer in the member list belongs to a removed node.
+///
+/// A higher id is accepted while this node is not ready. A node that is far behind learns of new members
+/// only from their messages.
 #[derive(Clone, Debug)]
 pub struct Roster {
     pub(super) local: Local,

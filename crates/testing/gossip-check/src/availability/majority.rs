@@ -1,5 +1,7 @@
-//! The healthy majority of invariants A1 to A4: more than half of the members vote, reach each other, and have no fault
-//! that [`disables`] them. Every node counts as a member unless it is certainly [outside](Span::outside).
+//! The healthy majority of invariants A1 to A4.
+//!
+//! More than half of the members vote, reach each other, and have no fault that [`disables`] them.
+//! Every node counts as a member unless it is certainly [outside](Span::outside).
 //! All times are in nanoseconds.
 
 use std::collections::BTreeSet;

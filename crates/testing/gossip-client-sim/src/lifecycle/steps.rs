@@ -1,4 +1,4 @@
-//! What an operator may do to a running cluster.
+//! The maintenance operations on a running cluster, such as adding, removing and replacing nodes.
 
 use std::cell::Cell;
 

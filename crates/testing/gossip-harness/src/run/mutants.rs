@@ -7,8 +7,10 @@
 //! an old copy of a disk (`set-back-unnoticed`), or the separate clocks of several machines
 //! (`lease-clock-restarts`, `lives-share-incarnations`). Failure detector bugs need a fault of more than 30 s
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`),
-//! or show only in statistics (`no-local-health`). Others need a second founding (`outsider-believed`), or a crash just
-//! after a change of the members (`change-commit-not-stored`).
+//! or show only in statistics (`no-local-health`).
+//!
+//! `outsider-believed` needs a second cluster with the same flags.
+//! `change-commit-not-stored` needs a crash just after a membership change.
 
 use gossip_check::guarantees::Invariant::{self, A1, A2, A3, A4, A5, G1, G2, L, S1, S2, S3, S4, S5, S6, S7, S8, S9};
 

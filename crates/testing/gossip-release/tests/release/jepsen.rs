@@ -186,7 +186,8 @@ fn the_slices_add_up_to_the_whole_with_the_same_seeds() {
 #[ignore = "slow"]
 fn every_workload_runs_under_the_main_nemeses_and_an_option_adds_all_other_pairs() {
     let checkout = checkout();
-    let (workloads, nemeses) = (Kind::ALL.len(), Nemesis::matrix().chain([Nemesis::Reconfigure]).count());
+    let workloads = Kind::ALL.len();
+    let nemeses = Nemesis::matrix().chain([Nemesis::Reconfigure]).count();
     checkout.expect(0, "NIGHTLY_LONG_LIMIT= tools/nightly --weekly jepsen");
     for nemesis in ["partition-random-halves --nodes 5", "partition-random-node --nodes 5", "combined --nodes 5"] {
         assert_eq!(calls(&checkout, nemesis), workloads, "{nemesis}");

@@ -79,16 +79,17 @@
       (catch clojure.lang.ExceptionInfo e
         (skip! (remote/error-message e))))))
 
-;; What the operator does. Each function may be repeated after a failure.
+;; Membership operations. Each can be retried after a failure.
 
 (defn- gossipctl!
   "Runs a command until it succeeds, for about `seconds`."
   [test nodes seconds & arguments]
-  (let [command (concat ["--timeout" (str (min seconds 5) "s")] arguments)]
+  (let [command (concat ["--timeout" (str (min seconds 5) "s")] arguments)
+        label   (str "gossipctl " (str/join " " arguments))]
     (cluster/retry seconds
                    #(let [{:keys [exit output]} (gossipctl/run-to-end! test nodes command)]
                       (when-not (zero? exit)
-                        (throw (ex-info (str "gossipctl " (str/join " " arguments) ": " (str/trim output))
+                        (throw (ex-info (str label ": " (str/trim output))
                                         {:reason :refused})))))))
 
 (defn- start-member!

@@ -12,13 +12,17 @@
    [jepsen.control :as c]
    [jepsen.db :as db]))
 
+(defn- start-action
+  [[line node]]
+  (let [flags (re-seq #"--peers \S+\d|--join" line)]
+    (str/join " " (list* "start" node flags))))
+
 (defn- action
-  "What a command does, such as \"start n2 --join\", or nil if that is of no interest."
+  "Summarizes a command, such as \"start n2 --join\". Returns nil for unrelated commands."
   [command]
   (condp re-find command
     #"^gossipctl (.*)"                  :>> second
-    #"start-stop-daemon.*--id (\S+).*"  :>> (fn [[line node]]
-                                              (str/join " " (list* "start" node (re-seq #"--peers \S+\d|--join" line))))
+    #"start-stop-daemon.*--id (\S+).*"  :>> start-action
     #"setsid bash"                      "start once"
     #"rm -rf /opt/gossip/disk"          "wipe"
     #"-A GOSSIP-JEPSEN-WIPED"           "cut"
