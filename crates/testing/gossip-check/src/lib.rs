@@ -22,6 +22,7 @@
 //! ```
 
 pub mod availability;
+pub mod bounds;
 mod evidence;
 mod facts;
 pub mod faults;
@@ -39,6 +40,7 @@ pub mod replay;
 pub mod report;
 pub mod search;
 pub mod service;
+pub mod table;
 pub mod wgl;
 
 pub use facts::DRIFT_MARGIN_PPM;
