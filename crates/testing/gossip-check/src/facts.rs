@@ -11,6 +11,7 @@ pub(crate) mod leases;
 
 use std::collections::{BTreeMap, HashMap};
 
+use crate::allowances::Allowance;
 use crate::faults::{Effect, starts};
 use crate::findings::Violation;
 use crate::history::{self, Call, HistoryError, Name, OPEN_END, Op, Process, Value, name};
@@ -137,7 +138,7 @@ fn sane_rates(ops: &[Op]) -> bool {
 
 fn is_sane(skew: &Value) -> bool {
     let rate = skew.get("rate-ppm").and_then(Value::as_i64);
-    let own = rate.is_none_or(|ppm| ppm.abs_diff(1_000_000) <= DRIFT_MARGIN_PPM);
+    let own = rate.is_none_or(|ppm| ppm.abs_diff(1_000_000) <= Allowance::ClockDrift.amount().unsigned_abs());
     let clocks = skew.as_map().into_iter().flat_map(|clocks| clocks.iter().map(|(_, clock)| clock));
     own && clocks.chain(skew.items().unwrap_or_default()).all(is_sane)
 }

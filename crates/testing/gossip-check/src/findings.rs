@@ -6,6 +6,7 @@ pub use gossip_edn::Validity;
 
 use crate::guarantees::Invariant;
 use crate::history::Call;
+use crate::rules::Rule;
 
 /// One violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,18 +19,23 @@ pub struct Violation {
 }
 
 /// The result of checking one invariant.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     /// How many comparisons were made.
     pub(crate) count: u64,
-    pub(crate) violations: Vec<Violation>,
+    pub(crate) violations: Vec<(Rule, Violation)>,
 }
 
 impl Tally {
     /// Counts one comparison, and records its violation if it found one.
-    pub(crate) fn add(&mut self, outcome: Option<Violation>) {
+    pub(crate) fn add(&mut self, rule: Rule, outcome: Option<Violation>) {
         self.count += 1;
-        self.violations.extend(outcome);
+        self.report(rule, outcome);
+    }
+
+    /// Records violations without counting a comparison.
+    pub(crate) fn report(&mut self, rule: Rule, violations: impl IntoIterator<Item = Violation>) {
+        self.violations.extend(violations.into_iter().map(|violation| (rule, violation)));
     }
 }
 

@@ -15,6 +15,7 @@ mod write;
 mod tests;
 
 use std::fmt;
+use std::time::Duration;
 
 pub use calls::{Call, Name, OPEN_END, calls, name};
 pub use file::{FileError, Recording, load, open, text};
@@ -82,6 +83,16 @@ impl Op {
 /// Formats a time or a duration in nanoseconds for a message, for example `3.217 s`.
 pub(crate) fn seconds(ns: i64) -> String {
     format!("{:.3} s", ns as f64 / 1e9)
+}
+
+/// A duration in a history's unit of time.
+pub(crate) fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}
+
+/// The inverse of [`nanos`]. A negative time counts as zero.
+pub(crate) fn duration(ns: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(ns).unwrap_or(0))
 }
 
 /// Assigns the indices 0, 1, 2, ...

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use crate::allowances::Allowance;
 use crate::availability::Availability;
 use crate::facts::Facts;
 use crate::facts::healing::{self, Healing};
@@ -13,6 +15,7 @@ use crate::injected::observed_faults;
 use crate::invariants::{self, coverage, g2, s9};
 use crate::progress::Progress;
 use crate::replay::replay;
+use crate::rules::Rule;
 use crate::search::Partitions;
 use crate::wgl::Limits;
 
@@ -22,7 +25,7 @@ mod damaged;
 mod gossip;
 mod reason;
 mod rule;
-mod starvation;
+pub(crate) mod starvation;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +35,7 @@ pub use checkers::{Checker, Source};
 pub use damaged::{check_file, judge_recording};
 pub use rule::{Diagnostics, Doubt};
 pub use starvation::Starvation;
+use starvation::{Stall, has_stalled_phase};
 
 /// The result for one invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +49,8 @@ pub struct Check {
     /// The kind of finding, if the result is unknown.
     pub doubt: Doubt,
     pub violations: Vec<Violation>,
+    /// The rules that found a violation, or another reason why the run cannot pass.
+    pub failed: BTreeSet<Rule>,
     /// A remark for the report, such as a part that was not checked.
     pub note: Option<String>,
 }
@@ -52,14 +58,32 @@ pub struct Check {
 impl Check {
     /// A check without any comparison is unknown.
     fn new(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> Self {
-        let validity = match (tally.violations.is_empty(), tally.count) {
-            (false, _) => Validity::False,
-            (true, 0) => Validity::Unknown,
-            (true, _) => Validity::True,
+        let mut check = Check {
+            id,
+            validity: if tally.count == 0 { Validity::Unknown } else { Validity::True },
+            count: tally.count.max(tally.violations.len() as u64),
+            required,
+            doubt: Doubt::TooLittleEvidence,
+            violations: Vec::new(),
+            failed: BTreeSet::new(),
+            note,
         };
-        let count = tally.count.max(tally.violations.len() as u64);
-        let doubt = Doubt::TooLittleEvidence;
-        Check { id, validity, count, required, doubt, violations: tally.violations, note }
+        check.add_violations(tally.violations);
+        check
+    }
+
+    fn add_violations(&mut self, violations: Vec<(Rule, Violation)>) {
+        for (rule, violation) in violations {
+            self.validity = Validity::False;
+            self.violations.push(violation);
+            self.failed.insert(rule);
+        }
+    }
+
+    /// Records a finding that is no violation, but keeps the run from passing.
+    fn fail_with_doubt(&mut self, rule: Rule, doubt: Doubt, note: String) {
+        self.failed.insert(rule);
+        self.add_doubt(doubt, note);
     }
 
     /// Keeps the check, and with it the run, from passing.
@@ -95,9 +119,8 @@ pub struct Options {
     pub forbid_false_deaths: bool,
     /// The cluster's nodes. `None` skips invariants A1 to A5.
     pub availability_of: Option<Vec<String>>,
-    /// How much the bounds of invariants A1 to A5 grow, because the nodes have a longer election timeout than the
-    /// default.
-    pub election_time_ns: i64,
+    /// By how much the nodes' election timeout exceeds the default. The bounds of invariants A1 to A5 grow with it.
+    pub extra_election_timeout: Duration,
     /// Whether the nodes promise invariant A5. If it is also required, a large write must cross narrow links.
     pub stable_leader: bool,
     /// Whether each error without a log position needs a cause. See [`Invariant::Errors`].
@@ -128,7 +151,7 @@ impl Default for Options {
             gossip_degraded_bound_ns: None,
             forbid_false_deaths: false,
             availability_of: None,
-            election_time_ns: 0,
+            extra_election_timeout: Duration::ZERO,
             stable_leader: false,
             checks_errors: true,
             checks_call_kinds: true,
@@ -266,30 +289,40 @@ fn check_invariants(facts: &Facts<'_>, found: &Findings, options: &Options) -> V
         progress.update(done);
         let Some(mut tally) = invariants::check(id, facts) else { continue };
         tally.count += found.counts.get(&id).copied().unwrap_or(0);
-        tally.violations.extend(found.violations(id));
+        tally.report(Rule::Model, found.violations(id));
 
-        let mut check = Check::new(id, tally, options.required.contains(&id), clock_rate_note(id, facts));
-        if id == Invariant::S6 {
-            // The tier reports why a heal op failed.
-            if let Some(note) = healing::left_out(facts.ops, &facts.healing) {
-                check.add_doubt(Doubt::TooLittleEvidence, format!("left out: {note}"));
-            }
-            check = options.starvation.excuse(check, Starvation::RECOVERY_NS);
+        let mut check = options.starvation.judge(|stall| {
+            let mut tally = tally.clone();
+            tally.violations.retain(|(_, violation)| !is_due_to_stall(id, violation, stall));
+            Check::new(id, tally, options.required.contains(&id), clock_rate_note(id, facts))
+        });
+        // The tier reports why a heal op failed.
+        if id == Invariant::S6
+            && let Some(note) = healing::left_out(facts.ops, &facts.healing)
+        {
+            check.fail_with_doubt(Rule::UnhealedFault, Doubt::TooLittleEvidence, format!("left out: {note}"));
         }
         if found.suspected == Some(id) {
             check.add_doubt(Doubt::Unexplained, "a response may violate it: see Linearizability".to_owned());
-        }
-        if id == Invariant::G1 {
-            check = options.starvation.excuse(check, Starvation::CONVERGENCE_NS);
         }
         checks.push(check);
     }
     checks
 }
 
+/// Of the invariants without a time bound of their own, only S6 and G1 depend on a deadline.
+fn is_due_to_stall(id: Invariant, violation: &Violation, stall: &Stall<'_>) -> bool {
+    let window = match id {
+        Invariant::S6 => Allowance::AllPhases,
+        Invariant::G1 => Allowance::ConvergencePhase,
+        _ => return false,
+    };
+    has_stalled_phase(stall, violation.time, window.nanos())
+}
+
 fn check_gossip_speed(facts: &Facts<'_>, options: &Options) -> Option<Check> {
     let bounds = g2::Bounds { healthy: options.gossip_bound_ns?, degraded: options.gossip_degraded_bound_ns };
-    Some(gossip::check(facts, bounds, options))
+    Some(options.starvation.judge(|stall| gossip::check(facts, bounds, options, stall)))
 }
 
 /// Lists the runs that the search skipped because of ambiguous names. A replay skips none.
@@ -298,16 +331,20 @@ fn check_names(facts: &Facts<'_>, is_replayed: bool) -> Option<Check> {
         return None;
     }
     let note = format!("left out: {}", facts.left_out.join("; "));
-    Some(Check::new(Invariant::Names, Tally::default(), true, Some(note)))
+    let mut check = Check::new(Invariant::Names, Tally::default(), false, None);
+    check.fail_with_doubt(Rule::AmbiguousName, Doubt::TooLittleEvidence, note);
+    Some(check)
 }
 
 /// Any response that contradicts the model fails this check, even if it is listed under another invariant.
 fn check_linearizability(found: &Findings, is_replayed: bool) -> Check {
-    let tally = Tally { count: found.count, violations: found.violations(Invariant::L).collect() };
+    let mut tally = Tally { count: found.count, violations: Vec::new() };
+    tally.report(Rule::Model, found.violations(Invariant::L));
+
     let mut check = Check { validity: found.validity(), ..Check::new(Invariant::L, tally, false, None) };
     if !found.unsure.is_empty() {
         let why = if is_replayed { "undecided because of unanswered calls" } else { "gave up" };
-        check.add_doubt(Doubt::Unexplained, format!("{why}: {}", found.unsure.join("; ")));
+        check.fail_with_doubt(Rule::Undecided, Doubt::Unexplained, format!("{why}: {}", found.unsure.join("; ")));
     }
     check
 }
@@ -324,7 +361,7 @@ fn check_faults(facts: &Facts<'_>, options: &Options) -> Option<Check> {
 
     let missing = coverage::missing(facts, &options.must_happen);
     if !missing.is_empty() {
-        check.add_doubt(Doubt::TooLittleEvidence, missing.join("; "));
+        check.fail_with_doubt(Rule::MissingEvent, Doubt::TooLittleEvidence, missing.join("; "));
     }
     Some(check)
 }

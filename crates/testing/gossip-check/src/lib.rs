@@ -21,6 +21,7 @@
 //! # Ok::<(), gossip_check::history::HistoryError>(())
 //! ```
 
+pub mod allowances;
 pub mod availability;
 pub mod bounds;
 mod evidence;
@@ -38,6 +39,7 @@ mod periods;
 mod progress;
 pub mod replay;
 pub mod report;
+pub mod rules;
 pub mod search;
 pub mod service;
 pub mod table;

@@ -11,6 +11,18 @@ impl Periods {
         self.0.get(next).is_some_and(|(start, _)| *start <= to)
     }
 
+    /// The first time at which `length` has passed after `from` without touching any period.
+    pub(crate) fn end_of_gap(&self, from: i64, length: i64) -> i64 {
+        let mut gap_start = from;
+        for &(start, end) in &self.0[self.0.partition_point(|(_, end)| *end < from)..] {
+            if gap_start.saturating_add(length) < start {
+                break;
+            }
+            gap_start = end;
+        }
+        gap_start.saturating_add(length)
+    }
+
     pub(crate) fn as_slice(&self) -> &[(i64, i64)] {
         &self.0
     }

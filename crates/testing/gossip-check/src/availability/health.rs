@@ -1,22 +1,19 @@
 //! When each node was seen to serve after a fault, and how much time slow disks and narrow links can have cost.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use super::is_acknowledged_write;
+use crate::allowances::{Allowance, Exemption};
+use crate::bounds::{Bound, Excuse, Faults};
 use crate::facts::is_fresh;
 use crate::faults::spans::{Span, spans};
 use crate::faults::{Effect, LARGE_WRITE};
-use crate::history::{Call, Name, Op, Value, name};
+use crate::history::{Call, Name, Op, Value, duration, name, nanos};
 use crate::periods::Periods;
 
 /// A longer time between two probes says too little about a recovery, in nanoseconds.
 const LONGEST_GAP: i64 = 5_000_000_000;
-
-/// An upper bound for the time until a learner that has caught up votes, in nanoseconds.
-const PROMOTION: i64 = 2_000_000_000;
-
-/// Large writes may take this many times as long as their bytes alone, because other traffic shares the link.
-const TRANSFER_MARGIN: i64 = 2;
 
 /// A call that shows the state of one node.
 pub(crate) struct Probe<'a> {
@@ -35,12 +32,12 @@ pub(crate) struct Health<'a> {
     /// For the time of each acknowledgement, the highest log index acknowledged until then.
     committed: Vec<(i64, i64)>,
     pub(crate) large_writes: Vec<Call<'a>>,
-    /// How much longer than by default a change of leader may take, in nanoseconds. Every bound grows by it.
-    pub(crate) election_time: i64,
+    /// By how much the nodes' election timeout exceeds the default.
+    extra_election_timeout: Duration,
 }
 
 impl<'a> Health<'a> {
-    pub(crate) fn new(ops: &'a [Op], calls: &[Call<'a>], election_time: i64) -> Self {
+    pub(crate) fn new(ops: &'a [Op], calls: &[Call<'a>], extra_election_timeout: Duration) -> Self {
         let mut probes: HashMap<Name<'a>, Vec<Probe<'a>>> = HashMap::new();
         for (node, probe) in calls.iter().filter_map(probe) {
             probes.entry(node).or_default().push(probe);
@@ -57,7 +54,22 @@ impl<'a> Health<'a> {
         let large_writes = calls.iter().filter(|call| call.f() == LARGE_WRITE && !call.failed()).copied().collect();
         let spans = spans(ops);
         let disturbed = spans.iter().filter(|span| impairs(span)).map(|span| (span.from, span.to)).collect();
-        Health { spans, disturbed, probes, committed, large_writes, election_time }
+        Health { spans, disturbed, probes, committed, large_writes, extra_election_timeout }
+    }
+
+    /// The basis for [`Bound::under`]: no fault, but this cluster's election timeout.
+    pub(crate) fn no_faults(&self) -> Faults<'static> {
+        Faults { extra_election_timeout: self.extra_election_timeout, ..Faults::default() }
+    }
+
+    /// A bound on fast disks and links, in nanoseconds.
+    pub(crate) fn usual(&self, bound: Bound) -> i64 {
+        nanos(bound.under(&self.no_faults()))
+    }
+
+    /// How much longer than by default a change of leader may take, in nanoseconds.
+    pub(crate) fn extra_election_time(&self) -> i64 {
+        nanos(self.extra_election_timeout * Excuse::ElectionTimeouts.amount())
     }
 
     /// The probes of the span's node that began after its end.
@@ -68,7 +80,7 @@ impl<'a> Health<'a> {
 
     /// Whether no node had a fault between these times.
     pub(crate) fn is_undisturbed(&self, from: i64, to: i64) -> bool {
-        !self.disturbed.overlap(from, to)
+        !Exemption::AnyFault.applies_if(self.disturbed.overlap(from, to))
     }
 
     /// The highest log index that was acknowledged at this time.
@@ -83,21 +95,26 @@ impl<'a> Health<'a> {
     }
 
     /// From when the span's node counts towards a majority again. A node that was removed returns as a learner, and
-    /// votes only after the cluster has committed its promotion.
+    /// votes only after the cluster has committed its promotion. The service's reports can only shorten that time.
     pub(crate) fn votes_from(&self, span: &Span<'a>) -> i64 {
         if !span.has(&[Effect::RemovesNode]) {
             return span.to;
         }
-        let promoted = self.serves_again(span).unwrap_or(i64::MAX).saturating_add(PROMOTION);
+
+        let promoted = self.serves_again(span).unwrap_or(i64::MAX).saturating_add(nanos(Excuse::Promotion.length()));
         let later = self.committed.partition_point(|(time, _)| *time < promoted);
-        self.committed.get(later).map_or(i64::MAX, |(time, _)| *time)
+        let observed = self.committed.get(later).map_or(i64::MAX, |(time, _)| *time);
+
+        // Any fault may interrupt the transfer of the data, or the commit of the promotion.
+        let latest = self.disturbed.end_of_gap(span.to, Allowance::Joining.nanos());
+        observed.min(latest)
     }
 
     /// The time between `from` and `to` that narrow links need for the large writes that were in flight after `since`.
-    pub(crate) fn transfer_time(&self, since: i64, from: i64, to: i64) -> i64 {
+    pub(crate) fn transfer_time(&self, since: i64, from: i64, to: i64) -> Duration {
         let of_write = |write: &Call<'_>, rate: i64| {
             let bytes = write.input("bytes")?.as_i64()?.max(0);
-            let needed = bytes.saturating_mul(TRANSFER_MARGIN * 1_000_000_000) / rate;
+            let needed = bytes.saturating_mul(Allowance::TransferMargin.amount() * 1_000_000_000) / rate;
             // An unanswered write may still be on its way.
             let remaining = if write.ok() { 0 } else { needed };
             let end = write.end_time().unwrap_or(i64::MAX).saturating_add(remaining);
@@ -111,21 +128,21 @@ impl<'a> Health<'a> {
             let narrow_for = span.to.min(to).saturating_sub(span.from.max(from));
             Some(narrow_for.clamp(0, needed))
         };
-        self.spans.chunk_by(|a, b| a.op.index == b.op.index).filter_map(of_step).sum()
+        duration(self.spans.chunk_by(|a, b| a.op.index == b.op.index).filter_map(of_step).sum())
     }
 
     /// The time between `from` and `to` that a sequence of `syncs` syncs can have lost
     /// on the slowest disk of these nodes.
-    pub(crate) fn disk_time(&self, nodes: &[&str], syncs: i64, from: i64, to: i64) -> i64 {
+    pub(crate) fn disk_time(&self, nodes: &[&str], syncs: u32, from: i64, to: i64) -> Duration {
         let lost = |span: &Span<'_>| {
             let delay = span.sync_delay()?;
             // A sync that is in progress outlasts the fault.
             let slow_for = span.to.saturating_add(delay).min(to).saturating_sub(span.from.max(from));
-            Some(slow_for.clamp(0, syncs * delay))
+            Some(slow_for.clamp(0, i64::from(syncs) * delay))
         };
         let of_node =
             |node: &&str| self.spans.iter().filter(|span| span.node.as_deref() == Some(node)).filter_map(lost).sum();
-        nodes.iter().map(of_node).max().unwrap_or(0)
+        duration(nodes.iter().map(of_node).max().unwrap_or(0))
     }
 
     /// The time from the span's end until its node served again.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::health::{Health, disables};
+use crate::allowances::Exemption;
 use crate::faults::Effect;
 use crate::faults::spans::Span;
 
@@ -64,7 +65,9 @@ pub(crate) fn windows<'n>(nodes: &'n [String], disruptions: &[Disruption<'_, '_>
 fn windows_of<'n>(majority: &[&'n str], disruptions: &[Disruption<'_, '_>]) -> Vec<Window<'n>> {
     let mut windows = Vec::new();
     let mut from = i64::MIN;
-    for Disruption { span, until, .. } in disruptions.iter().filter(|disruption| disruption.affects(majority)) {
+    let affects =
+        |disruption: &&Disruption<'_, '_>| Exemption::FaultInMajority.applies_if(disruption.affects(majority));
+    for Disruption { span, until, .. } in disruptions.iter().filter(affects) {
         if from < span.from {
             windows.push(Window { majority: majority.to_vec(), from, to: span.from });
         }

@@ -3,7 +3,7 @@ mod narrow_links;
 
 use crate::guarantees::Invariant;
 use crate::history::{Op, number, read_str};
-use crate::judge::{Options, Starvation, Validity, Verdict, judge};
+use crate::judge::{Options, Validity, Verdict, judge};
 
 const MS: i64 = 1_000_000;
 
@@ -51,18 +51,16 @@ impl History {
         ops
     }
 
-    fn verdict(&self, nodes: usize, stalls: &[(i64, i64)]) -> Verdict {
-        let stalls = stalls.iter().map(|(from, to)| from * MS..=to * MS).collect();
+    fn verdict(&self, nodes: usize) -> Verdict {
         let options = Options {
             availability_of: Some((1..=nodes).map(|node| format!("n{node}")).collect()),
-            starvation: Starvation { periods: Vec::new(), stalls },
             ..Options::default()
         };
         judge(&self.ops(), &options).unwrap()
     }
 
     fn fails(&self, id: Invariant, nodes: usize) -> bool {
-        self.verdict(nodes, &[]).check(id).unwrap().validity == Validity::False
+        self.verdict(nodes).check(id).unwrap().validity == Validity::False
     }
 
     fn fails_a1(&self) -> bool {
@@ -81,23 +79,13 @@ fn slow(nodes: &str, millis: i64) -> History {
 const KILL_ONE: &str = r#"kill :value ["n1"]"#;
 
 #[test]
-fn an_outage_beside_a_healthy_majority_fails_after_three_seconds() {
-    assert!(!with(KILL_ONE).outage(1_000, 3_900).fails_a1());
-    let verdict = with(KILL_ONE).outage(1_000, 4_200).verdict(3, &[]);
+fn a_long_outage_is_reported_with_its_majority_and_its_errors() {
+    let verdict = with(KILL_ONE).outage(1_000, 4_200).verdict(3);
     assert_eq!(verdict.validity, Validity::False);
     assert_eq!(verdict.availability.longest_outage().unwrap().length(), 3_200 * MS);
     let message = &verdict.check(Invariant::A1).unwrap().violations[0].message;
     assert!(message.contains("although n2, n3 were connected") && message.contains("32 not-leader"), "{message}");
     assert!(with(KILL_ONE).acknowledged(1_000).failing(1_000, 5_000).fails_a1(), "the outage never ends");
-}
-
-#[test]
-fn only_the_stall_during_the_outage_extends_the_bound() {
-    let history = with(KILL_ONE).outage(1_000, 6_000);
-    let validity = |stall| history.verdict(3, &[stall]).check(Invariant::A1).unwrap().validity;
-    assert_eq!(validity((2_000, 4_100)), Validity::True);
-    assert_eq!(validity((2_000, 3_000)), Validity::False);
-    assert_eq!(validity((6_000, 60_000)), Validity::False);
 }
 
 #[test]
@@ -125,24 +113,11 @@ fn the_bound_applies_only_while_a_majority_is_healthy_and_connected() {
 }
 
 #[test]
-fn a_client_fault_excuses_an_outage_only_if_it_hides_the_leader() {
-    let hang = with(r#"start-client-fault :value {:node "n1" :how :hang}"#).outage(1_000, 9_000);
-    let fails = |leader| hang.clone().status(500, "n2", 0, leader).fails_a1();
-    assert_eq!([r#""n1""#, r#""n2""#].map(fails), [false, true]);
-}
-
-#[test]
 fn a_cut_of_the_scanners_links_excuses_an_outage_until_it_ends() {
     let cut = with(r#"cut-scanners :value ["n1" "n2" "n3"]"#).status(500, "n2", 0, r#""n1""#);
     let fails = |to| cut.clone().nemesis(5_000, "mend-scanners").outage(1_000, to).fails_a1();
     assert_eq!([5_100, 15_000].map(fails), [false, true]);
     assert!(with(r#"pause-scanner :value ["s1"]"#).outage(1_000, 5_100).fails_a1());
-}
-
-#[test]
-fn a_second_silent_node_adds_one_client_timeout() {
-    let fails = |to| with(r#"pause :value ["n1" "n2"]"#).outage(1_000, to).fails(Invariant::A1, 5);
-    assert_eq!([4_900, 5_200].map(fails), [false, true]);
 }
 
 #[test]
@@ -152,17 +127,13 @@ fn a_slow_minority_adds_nothing_to_the_bound() {
 }
 
 #[test]
-fn a_slow_majority_adds_the_syncs_of_a_commit_and_after_another_fault_those_of_an_election() {
-    let all = || slow(r#""n1" "n2" "n3""#, 500);
-    assert_eq!([5_900, 6_200].map(|to| all().outage(1_000, to).fails_a1()), [false, true]);
-    let needed = || slow(r#""n2""#, 500).nemesis(1_000, KILL_ONE);
-    assert_eq!([8_900, 9_200].map(|to| needed().outage(1_000, to).fails_a1()), [false, true]);
-    let brief = || all().nemesis(1_100, "reset-disk");
-    assert_eq!([4_500, 4_800].map(|to| brief().outage(1_000, to).fails_a1()), [false, true], "only one sync was slow");
+fn a_briefly_slow_majority_adds_only_the_sync_that_was_slow() {
+    let brief = || slow(r#""n1" "n2" "n3""#, 500).nemesis(1_100, "reset-disk");
+    assert_eq!([4_500, 4_800].map(|to| brief().outage(1_000, to).fails_a1()), [false, true]);
 }
 
 #[test]
-fn a_slow_leader_must_hand_over_within_fifteen_seconds() {
+fn a_leader_need_not_hand_over_unless_it_alone_slows_the_writes() {
     let fails = |history: History, latency: i64, until: i64| {
         let write = |history: History, at| {
             history.call("start-run", (at, at + latency), "", ":type :fail :error [:run-not-found] :log {:index 1}")
@@ -170,7 +141,7 @@ fn a_slow_leader_must_hand_over_within_fifteen_seconds() {
         (1_000..until).step_by(200).fold(history.status(500, "n2", 0, r#""n1""#), write).fails_a1()
     };
     let leader = || slow(r#""n1""#, 200);
-    assert_eq!([15_800, 16_600].map(|until| fails(leader(), 300, until)), [false, true]);
+    assert!(fails(leader(), 300, 20_000));
     assert!(!fails(leader(), 100, 20_000), "the writes do not wait for its disk");
     assert!(!fails(slow(r#""n2""#, 200), 300, 20_000), "the slow node does not lead");
     assert!(!fails(slow(r#""n1" "n2" "n3""#, 200), 300, 20_000), "no other node is faster");
@@ -193,9 +164,8 @@ fn only_slow_disks_that_a_node_needs_extend_its_recovery() {
 }
 
 #[test]
-fn a_restarted_node_is_healthy_once_it_serves_and_at_the_latest_after_five_seconds() {
+fn a_restarted_node_is_healthy_once_it_serves() {
     let restart = || with(r#"kill :value ["n1" "n2"]"#).nemesis(2_000, "start");
-    assert_eq!([9_900, 10_200].map(|to| restart().outage(1_000, to).fails_a1()), [false, true]);
     assert!(restart().status(3_000, "n1", 1_000, r#""n3""#).outage(1_000, 6_200).fails_a1());
     let learner = with(r#"shrink :value ["n1"]"#).nemesis(2_000, "grow").nemesis(2_100, r#"kill :value ["n2"]"#);
     assert!(!learner.status(2_050, "n1", 2_000, r#""n2""#).outage(2_000, 20_000).fails_a1(), "n1 may not vote yet");
@@ -206,13 +176,10 @@ fn a_node_must_catch_up_within_five_seconds() {
     let restart = || with(KILL_ONE).acknowledged(1_500).nemesis(2_000, "start");
     let fails = |history: History| history.fails(Invariant::A2, 3);
     let late = || restart().status(7_100, "n1", 1_499, r#""n2""#);
-    assert!(fails(late()));
     assert!(fails(restart().status(7_100, "n1", 1_500, "nil")));
     assert!(fails(restart().call("read-view", (7_100, 7_200), r#":value {:node "n1"}"#, ":type :fail")));
     assert!(!fails(restart().status(6_900, "n1", 1_499, "nil").status(9_000, "n1", 1_500, r#""n2""#)));
     assert!(!fails(late().nemesis(3_000, r#"pause :value ["n2" "n3"]"#).nemesis(4_000, "resume")));
-    assert!(fails(late().nemesis(3_000, r#"pause :value ["n2"]"#)), "a majority remains");
-    assert!(late().verdict(3, &[(3_000, 3_200)]).check(Invariant::A2).unwrap().violations.is_empty());
 }
 
 #[test]
@@ -229,7 +196,7 @@ fn no_recovery_is_due_while_the_majority_needs_a_learner() {
 #[test]
 fn each_fault_has_its_outage_and_recovery_time() {
     let history = with(KILL_ONE).outage(1_000, 1_400).nemesis(2_000, "start").status(2_700, "n1", 1_400, r#""n2""#);
-    let availability = history.nemesis(3_000, r#"pause :value ["n2"]"#).verdict(3, &[]).availability;
+    let availability = history.nemesis(3_000, r#"pause :value ["n2"]"#).verdict(3).availability;
     let found: Vec<_> =
         availability.recoveries.iter().map(|found| (found.fault.as_str(), found.outage, found.time)).collect();
     assert_eq!(found, [("kill", 400 * MS, Some(700 * MS)), ("pause", 0, None)]);
@@ -242,33 +209,18 @@ fn wait(history: History, kind: &str, (due, end): (i64, i64), happened: bool) ->
 }
 
 #[test]
-fn a_wait_must_end_within_three_seconds_beside_a_healthy_majority() {
+fn an_abandoned_wait_is_late_only_beside_a_healthy_majority() {
     for kind in ["shard", "change", "timeout"] {
         let fails = |step, end, happened| wait(with(step), kind, (2_000, end), happened).fails(Invariant::A3, 3);
-        assert_eq!([4_900, 5_100].map(|end| fails(KILL_ONE, end, true)), [false, true]);
         assert!(fails(KILL_ONE, 9_000, false), "the caller gave up");
         assert!(!fails(r#"kill :value ["n1" "n2"]"#, 9_000, false));
-        let stalled = wait(with(KILL_ONE), kind, (2_000, 5_100), true).verdict(3, &[(3_000, 3_200)]);
-        assert_eq!(stalled.check(Invariant::A3).unwrap().validity, Validity::True);
     }
-}
-
-#[test]
-fn a_silent_endpoint_costs_its_client_one_more_timeout() {
-    let fails = |end| wait(with(KILL_ONE), "failover", (2_000, end), true).fails(Invariant::A3, 3);
-    assert_eq!([5_900, 6_100].map(fails), [false, true]);
-}
-
-#[test]
-fn a_wait_must_not_end_early() {
-    let fails = |end| wait(History::default(), "timeout", (5_000, end), true).fails(Invariant::A3, 3);
-    assert_eq!([4_100, 3_900].map(fails), [false, true]);
 }
 
 #[test]
 fn a_kind_of_wait_that_never_succeeds_makes_the_verdict_unknown() {
     let good = wait(History::default().acknowledged(5), "shard", (10, 20), true);
-    let verdict = (0..5).fold(good, |history, _| wait(history, "change", (10, 20), false)).verdict(3, &[]);
+    let verdict = (0..5).fold(good, |history, _| wait(history, "change", (10, 20), false)).verdict(3);
     assert_eq!(verdict.validity, Validity::Unknown);
     assert_eq!(verdict.check(Invariant::A3).unwrap().note.as_deref(), Some("waits for a change keep failing"));
     assert!(!verdict.may_be_repeated());
@@ -281,7 +233,7 @@ fn waits_that_keep_failing_without_a_fault_make_the_verdict_unknown() {
             .into_iter()
             .fold(history, |history, kind| wait(history, kind, (10, 20), true));
         let fail = |history: History, at| history.call("wait", (at, at + 1), ":value {:for :shard}", ":type :fail");
-        (2_000..2_005).fold(good, fail).verdict(3, &[]).check(Invariant::A3).unwrap().validity
+        (2_000..2_005).fold(good, fail).verdict(3).check(Invariant::A3).unwrap().validity
     };
     assert_eq!([History::default(), with(KILL_ONE)].map(validity), [Validity::Unknown, Validity::True]);
 }
@@ -298,7 +250,6 @@ fn a_node_must_become_ready_once_no_node_has_a_fault() {
     let fails = |history, to| {
         (2_000..=to).step_by(500).fold(history, |history, at| report(history, at, 0, false)).fails(Invariant::A2, 3)
     };
-    assert_eq!([7_000, 7_500].map(|to| fails(History::default(), to)), [false, true]);
     assert!(!fails(report(History::default(), 4_100, 0, true), 9_000));
     let restart = || with(KILL_ONE).nemesis(4_100, "start");
     assert_eq!([9_500, 10_000].map(|to| fails(restart(), to)), [false, true]);
@@ -310,36 +261,14 @@ fn report(history: History, at: i64, applied: i64, ready: bool) -> History {
 }
 
 #[test]
-fn a_ready_node_has_applied_what_was_acknowledged_three_seconds_ago() {
-    let cut = || with(r#"start-partition :value {:cut [["n3" "n1"]]}"#).acknowledged(2_000);
-    let fails = |history, at, applied, ready| report(history, at, applied, ready).fails(Invariant::A4, 3);
-    assert!(fails(cut(), 5_100, 1_999, true));
-    assert!(!fails(cut(), 4_900, 1_999, true) && !fails(cut(), 5_100, 2_000, true));
-    assert!(!fails(cut(), 5_100, 1_999, false));
-    let healed = || cut().nemesis(6_000, "stop-partition");
-    assert_eq!([6_400, 6_600].map(|at| fails(healed(), at, 1_999, true)), [false, true]);
-    let stalled = report(cut(), 5_100, 1_999, true).verdict(3, &[(3_000, 3_200)]);
-    assert_eq!(stalled.check(Invariant::A4).unwrap().validity, Validity::True);
-}
-
-#[test]
 fn a_node_is_not_ready_without_a_majority() {
     let fails = |history, at| report(history, at, 0, true).fails(Invariant::A4, 3);
     let two = || with(r#"kill :value ["n1" "n2"]"#);
-    assert_eq!([3_900, 4_100].map(|at| fails(two(), at)), [false, true]);
+    assert!(fails(two(), 9_000));
     assert!(!fails(with(KILL_ONE), 9_000));
+    assert!(!report(two(), 9_000, 0, false).fails(Invariant::A4, 3), "it is not ready");
     assert!(!fails(two().nemesis(5_000, "start").nemesis(8_000, "start"), 7_000), "the repair has begun");
     assert!(!fails(with(r#"kill :value ["n1" "n2"] :error [:failed]"#), 9_000));
-}
-
-#[test]
-fn a_long_outage_during_a_long_stall_is_no_pass() {
-    let verdict = |to| with(KILL_ONE).outage(1_000, to).verdict(3, &[(0, 60_000)]);
-    assert_eq!(
-        [6_900, 7_200].map(|to| verdict(to).check(Invariant::A1).unwrap().validity),
-        [Validity::True, Validity::Unknown]
-    );
-    assert_eq!(verdict(7_200).validity, Validity::Unknown);
 }
 
 #[test]
@@ -358,7 +287,7 @@ fn a_custom_step_excuses_an_outage_only_while_it_runs_and_only_by_its_effects() 
 fn the_healthy_part_of_an_outage_ends_when_the_majority_is_lost() {
     for (killed, healthy_ms) in [(r#""n1""#, 2_000), (r#""n1" "n2""#, 500)] {
         let history = with(&format!("kill :value [{killed}]")).outage(500, 2_500).nemesis(3_000, "heal");
-        let outage = history.verdict(3, &[]).availability.longest_healthy_outage;
+        let outage = history.verdict(3).availability.longest_healthy_outage;
         assert_eq!(outage.map(|outage| outage.length()), Some(healthy_ms * MS), "{killed}");
     }
 }

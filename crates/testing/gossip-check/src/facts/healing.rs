@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::allowances::Exemption;
 use crate::faults::HEAL;
 use crate::history::{Call, Name, Op, Process, Value, name};
 
@@ -43,7 +44,7 @@ impl<'a> Healing<'a> {
     }
 
     pub(crate) fn must_serve(&self, node: &str) -> bool {
-        self.still_faulty().is_some_and(|still_faulty| !still_faulty.contains(node))
+        self.still_faulty().is_some_and(|still_faulty| !Exemption::UnhealedNode.applies_if(still_faulty.contains(node)))
     }
 
     /// `None` if all nodes are exempt from the availability checks.

@@ -15,53 +15,42 @@ mod handover;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::a2;
+use crate::allowances::{Allowance, Exemption};
 use crate::availability::health::{Health, disables};
 use crate::availability::majority::{self, Window};
 use crate::availability::{Attempt, Outage, Writes};
+use crate::bounds::{Bound, Faults};
 use crate::facts::Facts;
 use crate::facts::leaders::{Term, terms};
 use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
-use crate::history::seconds;
+use crate::history::{nanos, seconds};
+use crate::judge::starvation::Stall;
 use crate::periods::Periods;
+use crate::rules::Rule;
 
-/// All times are in nanoseconds.
-pub(super) const BOUND: i64 = 3_000_000_000;
-/// How long a client waits for one node.
-pub(super) const CLIENT_TIMEOUT: i64 = 1_000_000_000;
-/// A client that sends its next write within this time of a failure is still sending.
-const RETRY_PAUSE: i64 = 250_000_000;
-/// An upper bound for the time until a new leader is reported.
-const SETTLING: i64 = 2_000_000_000;
-/// The syncs that a write may wait for: its own, that of the previous write, and two for replacing a journal segment.
-pub(super) const COMMIT_SYNCS: i64 = 4;
-/// The syncs that an election adds:
-/// the candidate's vote, the other votes, the leader's first entry, and the same for a second round.
-const ELECTION_SYNCS: i64 = 6;
-
-/// `stall` returns for how long the machine stalled between two times.
 pub(crate) fn check(
     facts: &Facts<'_>,
     nodes: &[String],
     (writes, health): (&Writes<'_, '_>, &Health<'_>),
-    stall: &dyn Fn(i64, i64) -> i64,
+    stall: &Stall<'_>,
 ) -> Tally {
     let windows = windows(facts, nodes, health);
     let mut tally = Tally::default();
     let healthy: Periods = windows.iter().map(|window| (window.from, window.to.saturating_sub(1))).collect();
     for outage in writes.outages().into_iter().filter(|outage| healthy.overlap(outage.from, outage.to)) {
-        if outage.length() <= BOUND {
-            tally.add(None);
+        if outage.length() <= nanos(Bound::Write.base()) {
+            tally.add(Rule::Outage, None);
             continue;
         }
         let mut during = windows.iter().filter(|window| window.from <= outage.to && outage.from < window.to);
-        tally.add(during.find_map(|window| {
+        let late = during.find_map(|window| {
             let part = outage.within(window);
-            let bound = bound(health, &window.majority, part) + stall(part.from, part.to);
+            let bound = bound(Bound::Write, health, &window.majority, part) + stall(part.from, part.to);
             violation(facts, &window.majority, part, writes, bound)
-        }));
+        });
+        tally.add(Rule::Outage, late);
     }
     handover::check(facts, nodes.len(), (writes, health), stall, &mut tally);
     tally
@@ -93,46 +82,55 @@ pub(super) fn windows<'n>(facts: &Facts<'_>, nodes: &'n [String], health: &Healt
     let mut disruptions = majority::disruptions(health);
     for disruption in &mut disruptions {
         disruption.until = disruption.until.max(recovered_from(disruption.span, health));
-        disruption.affects_all = hides_leader(disruption.span, &terms);
+        disruption.affects_all = Exemption::HiddenLeader.applies_if(hides_leader(disruption.span, &terms));
     }
     majority::windows(nodes, &disruptions)
 }
 
 fn recovered_from(span: &Span<'_>, health: &Health<'_>) -> i64 {
     let serves = health.serves_again(span).unwrap_or(i64::MAX);
-    let disk = health.disk_time(span.node.as_deref().as_slice(), a2::RECOVERY_SYNCS, span.to, serves);
-    let transfer = health.transfer_time(span.from, span.to, serves);
-    serves.min(span.to.saturating_add(a2::bound(health) + disk).saturating_add(transfer))
+    let faults = Faults {
+        disk_time: &|syncs| health.disk_time(span.node.as_deref().as_slice(), syncs, span.to, serves),
+        transfer_time: health.transfer_time(span.from, span.to, serves),
+        ..health.no_faults()
+    };
+    let due = span.to.saturating_add(nanos(Bound::Recovery.under(&faults)));
+    serves.min(due)
 }
 
 /// Whether the other nodes redirect clients to a leader that they cannot reach.
 fn hides_leader(span: &Span<'_>, terms: &[Term<'_>]) -> bool {
     let leads = |term: &Term<'_>| {
-        span.node.as_ref() == Some(&term.leader) && span.overlaps(term.from.saturating_sub(SETTLING), term.to)
+        let earliest_start = term.from.saturating_sub(Allowance::LeaderReport.nanos());
+        span.node.as_ref() == Some(&term.leader) && span.overlaps(earliest_start, term.to)
     };
     span.has(&[Effect::DisruptsClients]) && (terms.is_empty() || terms.iter().any(leads))
 }
 
-pub(super) fn bound(health: &Health<'_>, majority: &[&str], part: Outage) -> i64 {
+/// The bound of a write or a wait, under the faults of this part of its delay. In nanoseconds.
+pub(super) fn bound(of: Bound, health: &Health<'_>, majority: &[&str], part: Outage) -> i64 {
     let silencing = [Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks, Effect::DisruptsClients];
     let faults = || health.spans.iter().filter(|span| disables(span));
     let active = faults().filter(|span| span.overlaps(part.from, part.to));
     let silent: BTreeSet<_> = active.filter(|span| span.has(&silencing)).map(|span| &span.node).collect();
-    // Slow disks alone are no reason for an election.
-    let may_elect = faults().any(|span| span.overlaps(part.from.saturating_sub(a2::bound(health)), part.to));
-    let syncs = COMMIT_SYNCS + if may_elect { ELECTION_SYNCS } else { 0 };
-    BOUND
-        + health.election_time
-        + CLIENT_TIMEOUT * silent.len().saturating_sub(1) as i64
-        + health.disk_time(majority, syncs, part.from, part.to)
-        + health.transfer_time(part.from, part.from, part.to)
+
+    let recently = part.from.saturating_sub(health.usual(Bound::Recovery));
+    let has_recent_fault = faults().any(|span| span.overlaps(recently, part.to));
+
+    nanos(of.under(&Faults {
+        silent_nodes: silent.len(),
+        may_elect: Exemption::PossibleElection.applies_if(has_recent_fault),
+        disk_time: &|syncs| health.disk_time(majority, syncs, part.from, part.to),
+        transfer_time: health.transfer_time(part.from, part.from, part.to),
+        ..health.no_faults()
+    }))
 }
 
 /// For how long between `from` and `to` clients were sending these writes, which are sorted by their start.
 fn sending_time(attempts: &[&Attempt<'_, '_>], from: i64, to: i64) -> i64 {
     let (mut sending, mut until) = (0, from);
     for attempt in attempts {
-        let end = attempt.to.saturating_add(RETRY_PAUSE).min(to);
+        let end = attempt.to.saturating_add(Allowance::RetryPause.nanos()).min(to);
         sending += (end - until.max(attempt.from)).max(0);
         until = until.max(end);
     }

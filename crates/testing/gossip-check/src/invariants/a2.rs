@@ -11,45 +11,34 @@
 //! The bound grows by what the node's own disk and those of the fastest majority cost.
 //! On narrow links, it grows by the transfer time of the large writes that the node may lack.
 
+use std::time::Duration;
+
+use crate::allowances::Exemption;
 use crate::availability::health::{Health, disables, impairs};
 use crate::availability::majority::{self, Window};
+use crate::bounds::{Bound, Faults};
 use crate::facts::Facts;
 use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
-use crate::history::{Call, Value, seconds};
+use crate::history::{Call, Value, nanos, seconds};
+use crate::judge::starvation::Stall;
+use crate::rules::Rule;
 
-/// In nanoseconds.
-const BOUND: i64 = 5_000_000_000;
-/// The syncs that a recovery may need: to open the data folder,
-/// record the node's start at its peers, elect a leader and install a snapshot.
-pub(super) const RECOVERY_SYNCS: i64 = 24;
-
-/// The time for a recovery on a fast machine, disk and network.
-pub(super) fn bound(health: &Health<'_>) -> i64 {
-    BOUND + health.election_time
-}
-
-/// `stall` returns for how long the machine stalled between two times.
-pub(crate) fn check(
-    facts: &Facts<'_>,
-    nodes: &[String],
-    health: &Health<'_>,
-    stall: &dyn Fn(i64, i64) -> i64,
-) -> Tally {
+pub(crate) fn check(facts: &Facts<'_>, nodes: &[String], health: &Health<'_>, stall: &Stall<'_>) -> Tally {
     let mut tally = Tally::default();
     let faults: Vec<&Span<'_>> = health.spans.iter().filter(|span| disables(span)).collect();
     let windows = majority::windows(nodes, &majority::disruptions(health));
 
-    for span in health.spans.iter().filter(|span| impairs(span) && !span.has(&[Effect::RemovesNode])) {
+    let is_exempt = |span: &Span<'_>| Exemption::RemovedNode.applies_if(span.has(&[Effect::RemovesNode]));
+    for span in health.spans.iter().filter(|span| impairs(span) && !is_exempt(span)) {
         let needed = health.committed(span.to);
         for probe in health.probes_after(span) {
-            // The node's next fault has a check of its own.
-            if faults.iter().any(|other| other.follows(span, probe.end)) {
+            if Exemption::NextFault.applies_if(faults.iter().any(|other| other.follows(span, probe.end))) {
                 break;
             }
             if probe.index >= Some(needed) {
-                tally.add(None);
+                tally.add(Rule::LateRecovery, None);
                 break;
             }
 
@@ -57,9 +46,12 @@ pub(crate) fn check(
             if from >= asked {
                 continue;
             }
-            let disks = disk_time(span, health, &windows, from, probe.end);
-            let bound =
-                bound(health) + stall(from, probe.end) + disks + health.transfer_time(span.from, from, probe.end);
+            let slowness = Faults {
+                disk_time: &|syncs| disk_time(span, health, &windows, syncs, from, probe.end),
+                transfer_time: health.transfer_time(span.from, from, probe.end),
+                ..health.no_faults()
+            };
+            let bound = nanos(Bound::Recovery.under(&slowness)) + stall(from, probe.end);
             if asked - from <= bound {
                 continue;
             }
@@ -76,25 +68,23 @@ pub(crate) fn check(
                 seconds(bound)
             );
             let start = facts.ops.partition_point(|op| op.index < span.op.index);
-            tally.add(Some(facts.violation(message, probe.call.completed_at.into_iter().chain([start]))));
+            tally.add(
+                Rule::LateRecovery,
+                Some(facts.violation(message, probe.call.completed_at.into_iter().chain([start]))),
+            );
             break;
         }
     }
 
     for node in nodes {
-        tally.violations.extend(stays_unready(facts, node, health, stall));
+        tally.report(Rule::StaysUnready, stays_unready(facts, node, health, stall));
     }
     tally
 }
 
 /// The first time at which this node had reported for longer than the bound that it is not ready,
 /// although no node had a fault.
-fn stays_unready(
-    facts: &Facts<'_>,
-    node: &str,
-    health: &Health<'_>,
-    stall: &dyn Fn(i64, i64) -> i64,
-) -> Option<Violation> {
+fn stays_unready(facts: &Facts<'_>, node: &str, health: &Health<'_>, stall: &Stall<'_>) -> Option<Violation> {
     let is_own = |call: &&Call<'_>| call.f() == "publish" && call.output("node").and_then(Value::name) == Some(node);
     let mut first: Option<&Call<'_>> = None;
     for report in facts.calls.iter().filter(is_own).filter(|call| call.ok()) {
@@ -105,7 +95,7 @@ fn stays_unready(
         first.take_if(|first| !health.is_undisturbed(first.time(), report.time()));
         let since = first.get_or_insert(report);
         let lasted = report.time().saturating_sub(since.time());
-        let bound = bound(health) + stall(since.time(), report.time());
+        let bound = health.usual(Bound::Recovery) + stall(since.time(), report.time());
         if lasted > bound {
             let (lasted, bound) = (seconds(lasted), seconds(bound));
             let message =
@@ -117,19 +107,20 @@ fn stays_unready(
 }
 
 /// The time that slow disks can have cost the recovery from `span`: on its node, and on the fastest healthy majority.
-fn disk_time(span: &Span<'_>, health: &Health<'_>, windows: &[Window<'_>], from: i64, to: i64) -> i64 {
-    let of = |nodes: &[&str]| health.disk_time(nodes, RECOVERY_SYNCS, from, to);
+fn disk_time(span: &Span<'_>, health: &Health<'_>, windows: &[Window<'_>], syncs: u32, from: i64, to: i64) -> Duration {
+    let of = |nodes: &[&str]| health.disk_time(nodes, syncs, from, to);
     let of_window = |window: &Window<'_>| of(&window.majority);
     let fastest = windows.iter().filter(|window| window.from <= from && to < window.to).map(of_window).min();
     // If the majority changed meanwhile, any disk may have been needed.
-    let majority = fastest.or_else(|| windows.iter().map(of_window).max()).unwrap_or(0);
+    let majority = fastest.or_else(|| windows.iter().map(of_window).max()).unwrap_or_default();
     majority.max(of(span.node.as_deref().as_slice()))
 }
 
 /// The end of the last fault before `time` that can have delayed the recovery from `span`.
 fn undisturbed_from(span: &Span<'_>, faults: &[&Span<'_>], windows: &[Window<'_>], time: i64) -> i64 {
     let active = faults.iter().filter(|other| other.overlaps(span.to, time));
-    let delaying = active.filter(|other| other.has(&[Effect::CutsLinks, Effect::RemovesNode]));
+    let delaying = active
+        .filter(|other| Exemption::BlockedRecovery.applies_if(other.has(&[Effect::CutsLinks, Effect::RemovesNode])));
     // A node that has left the cluster delays nothing.
     let end = |other: &&Span<'_>| {
         other.outside().filter(|period| period.contains(&time)).map_or(other.to, |period| period.start)

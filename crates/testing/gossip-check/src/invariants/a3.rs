@@ -3,32 +3,27 @@
 //!
 //! Each `:wait` op times one such event. The bound, and the periods in which it applies, are those of [A1](super::a1).
 
-use super::{a1, a2};
+use super::a1;
+use crate::allowances::Allowance;
 use crate::availability::Outage;
 use crate::availability::health::Health;
 use crate::availability::majority::Window;
+use crate::bounds::{Bound, Excuse};
 use crate::facts::Facts;
 use crate::findings::Tally;
-use crate::history::{Call, Value, seconds};
+use crate::history::{Call, Value, nanos, seconds};
+use crate::judge::starvation::Stall;
+use crate::rules::Rule;
 
-/// The `:for` of each kind of wait, and what it means if the event is late.
-const KINDS: [(&str, &str); 4] = [
-    ("shard", "a queued caller did not get a free shard"),
-    ("change", "a watcher did not see a change"),
-    ("timeout", "a queued call outlasted its stated wait"),
-    (FAILOVER, "a client with one silent endpoint could not write"),
+/// The `:for` of each kind of wait, its rule, and what it means if the event is late.
+const KINDS: [(&str, Rule, &str); 4] = [
+    ("shard", Rule::LateShard, "a queued caller did not get a free shard"),
+    ("change", Rule::LateChange, "a watcher did not see a change"),
+    ("timeout", Rule::LateTimeout, "a queued call outlasted its stated wait"),
+    (FAILOVER, Rule::LateFailover, "a client with one silent endpoint could not write"),
 ];
 /// Only some histories have this kind. Its silent endpoint adds a client timeout to the bound, as a silent node does.
 const FAILOVER: &str = "failover";
-
-/// A client does not queue again for the rest of a wait that is shorter than this, in nanoseconds.
-const EARLY: i64 = 1_000_000_000;
-
-/// The commits before a grant that slow disks delay: the grant to a cancelled caller, and a refusal because of it.
-const EARLIER_COMMITS: i64 = 2;
-
-/// A kind was not tested if this many of its waits show nothing: all of them, or consecutive ones without a fault.
-const MAX_TRIES: usize = 5;
 
 #[derive(Default)]
 pub(crate) struct Outcome {
@@ -39,41 +34,43 @@ pub(crate) struct Outcome {
     pub(crate) failing: Vec<&'static str>,
 }
 
-/// `stall` returns for how long the machine stalled between two times.
-pub(crate) fn check(
-    facts: &Facts<'_>,
-    nodes: &[String],
-    health: &Health<'_>,
-    stall: &dyn Fn(i64, i64) -> i64,
-) -> Outcome {
+pub(crate) fn check(facts: &Facts<'_>, nodes: &[String], health: &Health<'_>, stall: &Stall<'_>) -> Outcome {
     let windows = a1::windows(facts, nodes, health);
     let all: Vec<&Call<'_>> = facts.calls.iter().filter(|call| call.f() == "wait").collect();
     let mut outcome = Outcome::default();
 
-    for (kind, complaint) in KINDS {
+    for (kind, rule, complaint) in KINDS {
         let is_of_kind = |call: &&Call<'_>| call.input("for").and_then(Value::name) == Some(kind);
         let waits: Vec<&Call<'_>> = all.iter().copied().filter(is_of_kind).collect();
         let (mut has_result, mut in_a_row, mut most_in_a_row) = (false, 0, 0);
-        let silence = if kind == FAILOVER { a1::CLIENT_TIMEOUT } else { 0 };
+        let silence = if kind == FAILOVER { nanos(Excuse::SilentNode.length()) } else { 0 };
         let allowance = |from, to| silence + stall(from, to);
 
         for wait in &waits {
             let times = wait.output_int("due").zip(wait.end_time()).map(|(from, to)| Outage { from, to });
             let happened = times.is_some() && wait.output("happened?") == Some(&Value::Bool(true));
-            let message = times.and_then(|delay| match delay.from.saturating_sub(delay.to) {
-                early if kind == "timeout" && happened && early > EARLY => {
-                    Some(format!("a queued call was refused {} before its stated wait had ended", seconds(early)))
+            let problem = times.and_then(|delay| match delay.from.saturating_sub(delay.to) {
+                early if kind == "timeout" && happened && early > nanos(Excuse::EarlyEnd.length()) => {
+                    let message =
+                        format!("a queued call was refused {} before its stated wait had ended", seconds(early));
+                    Some((Rule::EarlyTimeout, message))
                 }
-                _ if delay.length() <= a1::BOUND => None,
-                _ => windows.iter().find_map(|window| lateness(complaint, delay, window, health, &allowance)),
+                _ if delay.length() <= nanos(Bound::Wait.base()) => None,
+                _ => {
+                    let message =
+                        windows.iter().find_map(|window| lateness(complaint, delay, window, health, &allowance));
+                    Some((rule, message?))
+                }
             });
 
-            if happened || message.is_some() {
-                outcome.tally.add(message.map(|message| facts.violation(message, [wait.end()])));
+            let recently = wait.time().saturating_sub(health.usual(Bound::Recovery));
+            if happened || problem.is_some() {
+                outcome.tally.count += 1;
+                if let Some((rule, message)) = problem {
+                    outcome.tally.report(rule, [facts.violation(message, [wait.end()])]);
+                }
                 (has_result, in_a_row) = (true, 0);
-            } else if health
-                .is_undisturbed(wait.time().saturating_sub(a2::bound(health)), wait.end_time().unwrap_or(i64::MAX))
-            {
+            } else if health.is_undisturbed(recently, wait.end_time().unwrap_or(i64::MAX)) {
                 in_a_row += 1;
                 most_in_a_row = most_in_a_row.max(in_a_row);
             }
@@ -81,9 +78,9 @@ pub(crate) fn check(
 
         // Only the local tier times failovers, so their absence from a history is no sign of a problem.
         let tries = if waits.is_empty() && kind != FAILOVER { all.len() } else { waits.len() };
-        if most_in_a_row >= MAX_TRIES {
+        if most_in_a_row >= Allowance::FailedWaits.count() {
             outcome.failing.push(kind);
-        } else if !has_result && tries >= MAX_TRIES {
+        } else if !has_result && tries >= Allowance::FailedWaits.count() {
             outcome.untested.push(kind);
         }
     }
@@ -99,8 +96,7 @@ fn lateness(
     allowance: &dyn Fn(i64, i64) -> i64,
 ) -> Option<String> {
     let part = Some(delay.within(window)).filter(|part| part.from < part.to)?;
-    let disks = health.disk_time(&window.majority, EARLIER_COMMITS * a1::COMMIT_SYNCS, part.from, part.to);
-    let bound = a1::bound(health, &window.majority, part) + disks + allowance(part.from, part.to);
+    let bound = a1::bound(Bound::Wait, health, &window.majority, part) + allowance(part.from, part.to);
     (part.length() > bound).then(|| {
         format!(
             "{complaint} for {} from {} (bound {}), although {} were connected and had no fault",

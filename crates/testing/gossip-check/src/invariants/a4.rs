@@ -7,35 +7,34 @@
 
 use std::collections::BTreeSet;
 
+use crate::allowances::{Allowance, Exemption};
 use crate::availability::health::Health;
 use crate::availability::majority::{self, majorities};
+use crate::bounds::Bound;
 use crate::facts::Facts;
 use crate::faults::spans::Span;
 use crate::faults::{Effect, HEAL, stops};
 use crate::findings::Tally;
-use crate::history::{Op, Process, Value, name, seconds};
+use crate::history::{Op, Process, Value, name, nanos, seconds};
+use crate::judge::starvation::Stall;
 use crate::periods::Periods;
+use crate::rules::Rule;
 
-/// All times are in nanoseconds.
-const BOUND: i64 = 3_000_000_000;
-/// How long before and after the records of a repair a report is exempt.
-const MARGIN: i64 = 500_000_000;
-
-/// `stall` returns for how long the machine stalled between two times.
-pub(crate) fn check(
-    facts: &Facts<'_>,
-    nodes: &[String],
-    health: &Health<'_>,
-    stall: &dyn Fn(i64, i64) -> i64,
-) -> Tally {
+pub(crate) fn check(facts: &Facts<'_>, nodes: &[String], health: &Health<'_>, stall: &Stall<'_>) -> Tally {
     let mut tally = Tally::default();
     let faults: Vec<(&Span<'_>, i64)> = health.spans.iter().map(|span| (span, repair_start(facts.ops, span))).collect();
-    let buffers = |span: &Span<'_>| span.has(&[Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks]);
+    let buffers = |span: &Span<'_>| {
+        Exemption::Interruption.applies_if(span.has(&[Effect::PausesNode, Effect::InterruptsNode, Effect::CutsLinks]))
+    };
     let ending: Periods =
         faults.iter().filter(|(span, _)| buffers(span)).map(|(span, repair)| (span.to.min(*repair), span.to)).collect();
     let mut upcoming = faults.iter().filter(|(span, _)| halts(span)).peekable();
     let mut halting = Vec::new();
     let disruptions = majority::disruptions(health);
+
+    let usual_margin = Allowance::BufferedMessages.nanos();
+    let margin_reach = usual_margin * Allowance::StallReach.amount();
+    let bound_reach = nanos(Bound::Readiness.base()) * Allowance::StallReach.amount();
 
     for report in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
         let is_ready = report.output("ready") == Some(&Value::Bool(true));
@@ -44,13 +43,13 @@ pub(crate) fn check(
         };
 
         let (asked, answered) = (report.time(), report.end_time().unwrap_or(i64::MAX));
-        let margin = MARGIN + stall(asked.saturating_sub(2 * MARGIN), answered.saturating_add(2 * MARGIN));
+        let margin = usual_margin + stall(asked.saturating_sub(margin_reach), answered.saturating_add(margin_reach));
         let (before, after) = (asked.saturating_sub(margin), answered.saturating_add(margin));
         if ending.overlap(before, after) {
             continue;
         }
 
-        let bound = BOUND + health.election_time + stall(asked.saturating_sub(2 * BOUND), answered);
+        let bound = health.usual(Bound::Readiness) + stall(asked.saturating_sub(bound_reach), answered);
         let since = asked.saturating_sub(bound);
         let needed = health.committed(since);
         halting.extend(std::iter::from_fn(|| upcoming.next_if(|(span, _)| span.from <= asked)));
@@ -69,11 +68,13 @@ pub(crate) fn check(
                 majorities(&voters).iter().all(|majority| majority.iter().any(|node| halted.contains(node)));
             lacks_majority.then(|| format!("{} stopped running", Vec::from_iter(halted).join(", ")))
         };
-        tally.add(problem.map(|problem| {
+        let violation = problem.map(|problem| {
             let message = format!("node {} is ready, although {problem} more than {} ago", name(node), seconds(bound));
             let unapplied = acknowledgement(facts.ops, needed).filter(|_| applied < needed);
             facts.violation(message, unapplied.into_iter().chain([report.end()]))
-        }));
+        });
+        let rule = if applied < needed { Rule::ReadyWhileBehind } else { Rule::ReadyWithoutMajority };
+        tally.add(rule, violation);
     }
     tally
 }

@@ -7,21 +7,16 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
-use super::a2;
+use crate::allowances::{Allowance, Exemption};
 use crate::availability::health::{Health, impairs};
+use crate::bounds::Bound;
 use crate::facts::Facts;
 use crate::faults::Fault;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::{Call, Name, name, seconds};
 use crate::periods::Periods;
-
-/// How long after a delay it may still cause an election.
-const AFTER_DELAY: i64 = 2_000_000_000;
-/// A fault or a delay may be recorded this long after it took effect.
-const RECORDING: i64 = 1_000_000_000;
-/// A write tests the leader if it occupies narrow links for longer than any follower waits for a heartbeat.
-const LONG_TRANSFER: i64 = 500_000_000;
+use crate::rules::Rule;
 
 #[derive(Default)]
 pub(crate) struct Outcome {
@@ -46,6 +41,8 @@ pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclu
     let mut outcome = Outcome::default();
     let mut previous: HashMap<Name<'_>, Report<'_, '_>> = HashMap::new();
     let mut highest = 0;
+    let after_delay = Allowance::AfterDelay.nanos() + health.extra_election_time();
+
     for call in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
         let Some((node, term)) = call.output("node").zip(call.output_int("term")) else { continue };
         let report = Report { call, term };
@@ -57,12 +54,12 @@ pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclu
         if any_between(&unsettled, from, to) {
             continue;
         }
-        if is_new_term && any_between(&delays, from.saturating_sub(AFTER_DELAY + health.election_time), to) {
+        if is_new_term && any_between(&delays, from.saturating_sub(after_delay), to) {
             outcome.excused += 1;
         } else if is_new_term {
-            outcome.tally.add(Some(violation(facts, health, earlier, report)));
+            outcome.tally.add(Rule::Election, Some(violation(facts, health, earlier, report)));
         } else if earlier.term == highest && call.output("leader").is_some_and(|leader| !leader.is_nil()) {
-            outcome.tally.add(None);
+            outcome.tally.add(Rule::Election, None);
             outcome.has_long_transfer |= transfer_ends.iter().any(|end| (from..=to).contains(end));
         }
     }
@@ -70,15 +67,18 @@ pub(crate) fn check(facts: &Facts<'_>, health: &Health<'_>, delays: &[RangeInclu
 }
 
 fn any_between(periods: &Periods, from: i64, to: i64) -> bool {
-    periods.overlap(from, to.saturating_add(RECORDING))
+    periods.overlap(from, to.saturating_add(Allowance::Recording.nanos()))
 }
 
 /// The period in which this fault can explain an election.
 fn unsettled_by(span: &Span<'_>, health: &Health<'_>) -> Option<(i64, i64)> {
     let affects_nodes = impairs(span) || span.fault == Fault::Custom;
+    let unsettles = Exemption::UnsettlingFault.applies_if(affects_nodes && span.link_rate().is_none());
+
     // A sync that is in progress outlasts the fault.
     let end = health.votes_from(span).saturating_add(span.sync_delay().unwrap_or(0));
-    (affects_nodes && span.link_rate().is_none()).then(|| (span.from, end.saturating_add(a2::bound(health))))
+    let settling = health.usual(Bound::Settling) + Allowance::Reconnection.nanos();
+    unsettles.then(|| (span.from, end.saturating_add(settling)))
 }
 
 /// When each committed write stopped occupying narrow links, if it did so for a long time.
@@ -87,7 +87,7 @@ fn long_transfer_ends(health: &Health<'_>) -> Vec<i64> {
     for span in health.spans.iter().filter(|span| span.link_rate().is_some()) {
         for write in health.large_writes.iter().filter(|write| write.ok()) {
             let end = span.to.min(write.end_time().unwrap_or(i64::MAX));
-            if end.saturating_sub(span.from.max(write.time())) >= LONG_TRANSFER {
+            if end.saturating_sub(span.from.max(write.time())) >= Allowance::LongTransfer.nanos() {
                 ends.push(end);
             }
         }

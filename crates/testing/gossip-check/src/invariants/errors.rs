@@ -3,13 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::{a1, a2};
+use crate::allowances::{Allowance, Exemption};
 use crate::availability::health::{Health, impairs};
+use crate::bounds::Bound;
 use crate::facts::{is_of_service, refusal};
 use crate::faults::Effect;
 use crate::faults::spans::Span;
+use crate::findings::{Tally, Violation};
 use crate::history::{Call, Name, Value, name, seconds};
+use crate::judge::starvation::{Stall, is_stalled};
 use crate::periods::Periods;
+use crate::rules::Rule;
 use crate::service::Request;
 
 /// The errors that faults, elections and load can cause. They say nothing about runs and shards.
@@ -29,14 +33,6 @@ const TRANSIENT: [&str; 13] = [
     "transport",
     "unreachable",
 ];
-
-/// A kind of call does not work if none was decided among this many requests, or among this many without a fault.
-const MANY_REQUESTS: usize = 10;
-const MANY_WITHOUT_A_FAULT: usize = 3;
-/// It has stopped working if this many calls in a row fail without a fault, for longer than the bound of invariant A1.
-const MANY_IN_A_ROW: usize = 4;
-/// A fault may be recorded this long after it took effect.
-const RECORDING: i64 = 1_000_000_000;
 
 fn has_position(call: &Call<'_>) -> bool {
     call.completion.is_some_and(|op| op.ext.get("log").is_some_and(|log| log.get("index").is_some()))
@@ -59,7 +55,9 @@ fn is_rightly_invalid(call: &Call<'_>) -> bool {
 
 /// The time in which a fault can have caused a call's error.
 fn exposure(call: &Call<'_>, health: &Health<'_>) -> (i64, i64) {
-    (call.time().saturating_sub(a2::bound(health)), call.end_time().unwrap_or(i64::MAX).saturating_add(RECORDING))
+    let from = call.time().saturating_sub(health.usual(Bound::Recovery));
+    let to = call.end_time().unwrap_or(i64::MAX).saturating_add(Allowance::Recording.nanos());
+    (from, to)
 }
 
 fn is_undisturbed(call: &Call<'_>, health: &Health<'_>) -> bool {
@@ -73,22 +71,30 @@ fn describe(call: &Call<'_>) -> String {
     format!(":{} at {} (op {}): {}", op.f, seconds(op.time), op.index, op.error.as_ref().unwrap_or(&Value::Nil))
 }
 
-fn summary<'c, 'a: 'c>(what: &str, mut calls: impl Iterator<Item = &'c Call<'a>>) -> Option<String> {
+fn summary<'c, 'a: 'c>(what: &str, mut calls: impl Iterator<Item = &'c Call<'a>>) -> Option<Violation> {
     let first = calls.next()?;
-    Some(format!("{what}: {}, first {}", 1 + calls.count(), describe(first)))
+    Some(finding(format!("{what}: {}", 1 + calls.count()), first))
+}
+
+fn finding(what: String, first: &Call<'_>) -> Violation {
+    Violation { message: format!("{what}, first {}", describe(first)), ops: Vec::new(), time: first.time() }
 }
 
 /// The errors that are neither transient nor checked by the model.
-pub(crate) fn without_position(calls: &[Call<'_>]) -> Option<String> {
+pub(crate) fn without_position(calls: &[Call<'_>], tally: &mut Tally) {
     let is_unchecked = |call: &&Call<'_>| {
-        let is_transient = || call.reason().is_none_or(|reason| TRANSIENT.contains(&reason.as_str()));
+        let is_transient = || {
+            let is_listed = call.reason().is_none_or(|reason| TRANSIENT.contains(&reason.as_str()));
+            Exemption::TransientError.applies_if(is_listed)
+        };
         is_of_service(call.f()) && !has_position(call) && !is_transient() && !is_rightly_invalid(call)
     };
-    summary("errors that are not transient and have no log position", calls.iter().filter(is_unchecked))
+    let what = "errors that are not transient and have no log position";
+    tally.report(Rule::UncheckedError, summary(what, calls.iter().filter(is_unchecked)));
 }
 
 /// The kinds of call that were often sent, and always ended in an error of no consequence.
-pub(crate) fn never_decided(calls: &[Call<'_>], health: &Health<'_>) -> Vec<String> {
+pub(crate) fn never_decided(calls: &[Call<'_>], health: &Health<'_>, stall: &Stall<'_>, tally: &mut Tally) {
     let mut by_kind: BTreeMap<&str, Vec<&Call<'_>>> = BTreeMap::new();
     for call in calls.iter().filter(|call| is_of_service(call.f()) && (call.ok() || call.reason().is_some())) {
         by_kind.entry(call.f()).or_default().push(call);
@@ -96,23 +102,30 @@ pub(crate) fn never_decided(calls: &[Call<'_>], health: &Health<'_>) -> Vec<Stri
     let was_often_sent = |calls: &[&Call<'_>]| {
         let requests: BTreeSet<_> = calls.iter().map(|call| call.op_id().ok_or(call.at)).collect();
         let without_a_fault = calls.iter().filter(|call| is_undisturbed(call, health));
-        requests.len() >= MANY_REQUESTS || without_a_fault.count() >= MANY_WITHOUT_A_FAULT
+        requests.len() >= Allowance::UndecidedRequests.count()
+            || without_a_fault.count() >= Allowance::UndecidedWithoutFault.count()
     };
-    by_kind.retain(|_, calls| !calls.iter().any(|call| is_decided(call)) && was_often_sent(calls));
-    by_kind.into_iter().filter_map(|(f, calls)| summary(&format!("every :{f} failed"), calls.into_iter())).collect()
+
+    for (f, calls) in by_kind {
+        let (from, _) = exposure(calls[0], health);
+        let (_, to) = exposure(calls[calls.len() - 1], health);
+        if !calls.iter().any(|call| is_decided(call)) && was_often_sent(&calls) && !is_stalled(stall, from, to) {
+            tally.report(Rule::NeverDecided, summary(&format!("every :{f} failed"), calls.into_iter()));
+        }
+    }
 }
 
-/// The errors that only a fault could explain. `stall` returns for how long the machine stalled between two times.
-pub(crate) fn without_fault(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i64) -> i64) -> Vec<String> {
+/// The broken connections that only a fault could explain.
+pub(crate) fn transport_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &Stall<'_>, tally: &mut Tally) {
     let is_unexplained = |call: &&Call<'_>| {
         let (from, to) = exposure(call, health);
         is_of_service(call.f())
             && is_transport_error(call)
             && is_undisturbed(call, health)
-            && stall(from, to) < a1::CLIENT_TIMEOUT
+            && !is_stalled(stall, from, to)
     };
-    let broken = summary("transport errors while no fault was active", calls.iter().filter(is_unexplained));
-    broken.into_iter().chain(lasting_errors(calls, health, stall)).collect()
+    let what = "transport errors while no fault was active";
+    tally.report(Rule::TransportError, summary(what, calls.iter().filter(is_unexplained)));
 }
 
 /// Jepsen's client reports a timeout as a transport error, so only the detail tells them apart.
@@ -130,11 +143,38 @@ enum Subject<'a> {
     Node(Name<'a>),
 }
 
+/// Consecutive calls about one subject that failed without a fault.
+struct Failures<'c, 'a> {
+    first: &'c Call<'a>,
+    count: usize,
+    /// When the last one ended.
+    end: i64,
+}
+
 /// The kinds of call that stopped working, and the nodes that hung.
-fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i64) -> i64) -> Vec<String> {
+pub(crate) fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &Stall<'_>, tally: &mut Tally) {
+    // As with an outage, the stall is compared with the whole period of the failures.
+    let mut lasting = BTreeMap::new();
+    for (subject, Failures { first, count, end }) in consecutive_failures(calls, health) {
+        let lasted = end.saturating_sub(first.time());
+        if count >= Allowance::ErrorsInARow.count() && lasted > health.usual(Bound::Write) + stall(first.time(), end) {
+            lasting.insert(subject, (first, lasted));
+        }
+    }
+
+    for (subject, (first, lasted)) in lasting {
+        let (rule, what) = match subject {
+            Subject::Kind(f) => (Rule::StoppedWorking, format!("every :{f} failed")),
+            Subject::Node(node) => (Rule::HungNode, format!("node {node} did not respond")),
+        };
+        tally.report(rule, [finding(format!("{what} for {} without a fault", seconds(lasted)), first)]);
+    }
+}
+
+fn consecutive_failures<'c, 'a>(calls: &'c [Call<'a>], health: &Health<'_>) -> Vec<(Subject<'a>, Failures<'c, 'a>)> {
     let mut node_faults: HashMap<Name<'_>, Periods> = HashMap::new();
-    let mut failing: BTreeMap<Subject<'_>, (&Call<'_>, usize)> = BTreeMap::new();
-    let mut found = BTreeMap::new();
+    let mut failing = BTreeMap::new();
+    let mut ended = Vec::new();
 
     for call in calls {
         let subject = match (call.f(), call.input("node")) {
@@ -152,27 +192,24 @@ fn lasting_errors(calls: &[Call<'_>], health: &Health<'_>, stall: &dyn Fn(i64, i
             }
         };
         if is_decided(call) || !has_no_fault() {
-            failing.remove(&subject);
+            ended.extend(failing.remove_entry(&subject));
             continue;
         }
 
-        let (first, count) = failing.entry(subject.clone()).or_insert((call, 0));
-        *count += 1;
-        let lasted = end.saturating_sub(first.time());
-        if *count >= MANY_IN_A_ROW && lasted > a1::BOUND + health.election_time + stall(first.time(), end) {
-            let what = match &subject {
-                Subject::Kind(f) => format!("every :{f} failed"),
-                Subject::Node(node) => format!("node {node} did not respond"),
-            };
-            found.insert(subject, format!("{what} for {} without a fault, first {}", seconds(lasted), describe(first)));
-        }
+        let failures = failing.entry(subject).or_insert(Failures { first: call, count: 0, end });
+        failures.count += 1;
+        failures.end = failures.end.max(end);
     }
-    found.into_values().collect()
+
+    ended.extend(failing);
+    ended
 }
 
 /// When a fault can have kept a node from responding to a poll.
 fn faults_of(node: &str, health: &Health<'_>) -> Periods {
-    let affects_node = |span: &&Span<'_>| span.node.as_deref() == Some(node) || span.has(&[Effect::CutsLinks]);
+    let affects_node = |span: &&Span<'_>| {
+        Exemption::FaultOfPolledNode.applies_if(span.node.as_deref() == Some(node) || span.has(&[Effect::CutsLinks]))
+    };
     // A node that starts on a slow disk, or that joins, needs the others first.
     let period = |span: &Span<'_>| (span.from, health.serves_again(span).unwrap_or(i64::MAX));
     health.spans.iter().filter(|span| impairs(span)).filter(affects_node).map(period).collect()

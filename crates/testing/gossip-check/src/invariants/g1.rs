@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
+use crate::rules::Rule;
 
 /// The version of each metadata entry in a view, by node and key.
 pub(super) type Versions<'a> = HashMap<(Name<'a>, Name<'a>), Option<i64>>;
@@ -36,7 +37,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
             entries(a, still_faulty) != entries(b, still_faulty)
         };
         let message = || format!("nodes {node_a} and {node_b} end with different views");
-        tally.add(different.then(|| facts.violation(message(), [a.end(), b.end()])));
+        tally.add(Rule::DifferentViews, different.then(|| facts.violation(message(), [a.end(), b.end()])));
     }
     for (reader, view) in &views {
         missing(facts, reader, view, &mut tally);
@@ -60,7 +61,7 @@ fn silent_nodes(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally:
         }
     }
     for (node, places) in silent {
-        tally.add(Some(facts.violation(format!("node {node} never returned its view"), places)));
+        tally.add(Rule::MissingView, Some(facts.violation(format!("node {node} never returned its view"), places)));
     }
 }
 
@@ -90,12 +91,13 @@ fn missing(facts: &Facts<'_>, reader: &str, view: &Call<'_>, tally: &mut Tally) 
         let stale = seen.is_none_or(|seen| version.is_some_and(|version| seen < version));
         // A node has its own entries without gossip.
         tally.count += u64::from(node != reader);
-        tally.violations.extend(stale.then(|| {
+        let violation = stale.then(|| {
             let of = |v: Option<i64>| v.map_or_else(|| "none".to_owned(), |v| v.to_string());
             let message =
                 format!("node {reader} never saw {key} of {node} at version {} (has {})", of(version), of(seen));
             facts.violation(message, [publish.end(), view.end()])
-        }));
+        });
+        tally.report(Rule::MissingEntry, violation);
     }
 }
 

@@ -24,14 +24,16 @@ mod tests;
 use std::collections::BTreeMap;
 
 use self::deaths::Deaths;
-pub(crate) use self::deaths::LONGEST_SUSPICION_NS;
 use self::reach::Reachability;
 use super::g1::{Versions, versions};
+use crate::allowances::{Allowance, Exemption};
 use crate::facts::Facts;
 use crate::facts::healing::has_failed;
 use crate::faults::{Effect, HEAL, completes, declares, is_custom, starts, stops};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Op, Process, name};
+use crate::judge::starvation::Stall;
+use crate::rules::Rule;
 
 /// Identifies a gossip metadata entry by its owner and its key.
 type Fact<'a> = (Name<'a>, Name<'a>);
@@ -51,6 +53,11 @@ impl Bounds {
     pub(crate) fn longest(self) -> i64 {
         self.healthy.max(self.degraded.unwrap_or(0))
     }
+
+    /// The time in which nodes start and reconnect after a repair.
+    fn reconnection(self) -> i64 {
+        self.healthy * Allowance::ReconnectionBounds.amount()
+    }
 }
 
 /// The parts of invariant G2.
@@ -66,8 +73,7 @@ pub(crate) struct Outcome {
     pub(crate) false_deaths: Tally,
 }
 
-/// `stall` returns for how long the machine stalled between two times, which extends the bound.
-pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) -> i64) -> Outcome {
+pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &Stall<'_>) -> Outcome {
     let mut outcome = Outcome::default();
     let published = published(facts);
     let readers = facts.calls.iter().filter(|c| c.f() == "read-view").filter_map(|c| c.input("node").map(name));
@@ -94,7 +100,8 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
             // Only the second record names the leader, which is hit at some time between the two.
             // A restarted node may be down until the second.
             if let Some(completion) = completion {
-                reach.take(completion, if restarts(op) { completion.time } else { op.time });
+                let is_pending = Exemption::PendingRestart.applies_if(restarts(op));
+                reach.take(completion, if is_pending { completion.time } else { op.time });
             }
         }
 
@@ -105,7 +112,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
         check_delays(facts, view, &reader, &current, &published, (&reach, stall), &mut outcome.late);
 
         if let Some((before, old)) = last.get(&reader)
-            && last_restart.is_none_or(|at| at < before.at)
+            && !Exemption::VersionReset.applies_if(last_restart.is_some_and(|at| before.at <= at))
         {
             let is_settled = |owner: &Name<'_>| {
                 last_restart.is_none() || reach.since(owner, &reader).is_some_and(|at| at <= before.time())
@@ -115,7 +122,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) 
         last.insert(reader, (view, current));
     }
 
-    outcome.backwards.violations.extend(addresses::check(facts));
+    outcome.backwards.report(Rule::WrongAddress, addresses::check(facts));
     Outcome { false_deaths: deaths.tally, ..outcome }
 }
 
@@ -143,7 +150,7 @@ fn check_delays<'a>(
     reader: &Name<'a>,
     current: &Versions<'a>,
     published: &Published<'a>,
-    (reach, stall): (&Reachability<'a>, &dyn Fn(i64, i64) -> i64),
+    (reach, stall): (&Reachability<'a>, &Stall<'_>),
     tally: &mut Tally,
 ) {
     let asked = view.time();
@@ -157,11 +164,12 @@ fn check_delays<'a>(
         let has_arrived = owner != reader && unseen.len() < times.len();
         tally.count += u64::from(has_arrived);
 
-        let Some(&(version, time, place)) = unseen.iter().find(|(_, time, _)| *time >= started) else { continue };
+        let is_exempt = |time: i64| Exemption::EarlierProcess.applies_if(time < started);
+        let Some(&(version, time, place)) = unseen.iter().find(|(_, time, _)| !is_exempt(*time)) else { continue };
         let from = time.max(since);
         let age = asked.saturating_sub(from);
         let bound = reach.bound(time, from).saturating_add(stall(from, view.end_time().unwrap_or(asked)));
-        tally.violations.extend((age > bound).then(|| {
+        let violation = (age > bound).then(|| {
             let seconds = |ns: i64| ns as f64 / 1e9;
             let message = format!(
                 "node {reader} has not seen {key} of {owner} at version {version} for {:.1} s (bound {:.1} s)",
@@ -169,7 +177,8 @@ fn check_delays<'a>(
                 seconds(bound)
             );
             facts.violation(message, [place, view.end()])
-        }));
+        });
+        tally.report(Rule::LateEntry, violation);
     }
 }
 
@@ -186,11 +195,12 @@ fn check_version_order<'a>(
         let (Some(was), Some(is)) = (*was, current.get(&(owner.clone(), key.clone())).copied().flatten()) else {
             continue;
         };
-        tally.add((is < was && is_settled(owner)).then(|| {
+        let violation = (is < was && is_settled(owner)).then(|| {
             let reader = view.input("node").map(name).unwrap_or_default();
             let message = format!("node {reader} saw {key} of {owner} at version {was}, then at {is}");
             facts.violation(message, [before, view.end()])
-        }));
+        });
+        tally.add(Rule::DecreasingVersion, violation);
     }
 }
 

@@ -11,10 +11,11 @@
 
 use std::collections::BTreeSet;
 
-use super::Invariant::{self, S4, S6};
+use super::Invariant;
 use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
+use crate::rules::Rule;
 
 /// The maximum number of items listed in a message.
 const MAX_EXAMPLES: usize = 3;
@@ -28,17 +29,20 @@ pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, mut tally: Tally) -
         let job = call.input("job").map(name).unwrap_or_default();
         let position = call.completed_at.unwrap_or(call.at);
         tally.count += 1;
-        for (_, problem) in problems(call).into_iter().filter(|(violated, _)| *violated == invariant) {
-            tally.violations.push(facts.violation(format!("{job}: {problem}"), [position]));
+        for (rule, problem) in problems(call).into_iter().filter(|(rule, _)| rule.invariant() == Some(invariant)) {
+            tally.report(rule, [facts.violation(format!("{job}: {problem}"), [position])]);
         }
     }
     tally
 }
 
-fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
+fn problems(call: &Call<'_>) -> Vec<(Rule, String)> {
     if !call.ok() {
         let error = call.completion.and_then(|op| op.error.as_ref());
-        return vec![(S6, format!("the job's outcome could not be read: {}", error.unwrap_or(&Value::Nil)))];
+        return vec![(
+            Rule::JobUnread,
+            format!("the job's outcome could not be read: {}", error.unwrap_or(&Value::Nil)),
+        )];
     }
 
     let list = |key| call.output(key).and_then(Value::items).unwrap_or_default();
@@ -46,37 +50,47 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
     let [items, bad, processed, failed] = ["items", "bad", "processed", "failed"].map(set);
     let good = &items - &bad;
     let differences = [
-        (S4, &(&good - &processed) - &failed, "items were neither processed nor reported as failed"),
-        (S4, &processed - &good, "items were processed although they must fail or are not in the list"),
-        (S4, &bad - &failed, "failing items are not reported as failed"),
-        (S6, &failed - &bad, "items are wrongly reported as failed"),
+        (Rule::JobLostItem, &(&good - &processed) - &failed, "items were neither processed nor reported as failed"),
+        (
+            Rule::JobUnexpectedItem,
+            &processed - &good,
+            "items were processed although they must fail or are not in the list",
+        ),
+        (Rule::JobUnreportedFailure, &bad - &failed, "failing items are not reported as failed"),
+        (Rule::JobGoodItemFailed, &failed - &bad, "items are wrongly reported as failed"),
     ];
 
     let mut problems = Vec::new();
-    for (invariant, items, description) in differences.into_iter().filter(|(_, items, _)| !items.is_empty()) {
+    for (rule, items, description) in differences.into_iter().filter(|(_, items, _)| !items.is_empty()) {
         let examples: Vec<&str> = items.iter().take(MAX_EXAMPLES).map(AsRef::as_ref).collect();
-        problems.push((invariant, format!("{} {description}, such as {}", items.len(), examples.join(", "))));
+        problems.push((rule, format!("{} {description}, such as {}", items.len(), examples.join(", "))));
     }
 
     if failed.len() < list("failed").len() {
-        problems.push((S4, "an item is reported as failed more than once".to_owned()));
+        problems.push((Rule::JobRepeatedFailure, "an item is reported as failed more than once".to_owned()));
     }
     if (call.output_int("exit-code") == Some(0)) != bad.is_empty() {
-        problems.push((S4, format!("the exit code is wrong for a job with {} failing items", bad.len())));
+        let problem = format!("the exit code is wrong for a job with {} failing items", bad.len());
+        problems.push((Rule::JobExitCode, problem));
     }
 
     if let Some(code) = call.output_int("results-exit-code") {
         let in_order = list("items").iter().filter(|item| processed.contains(&name(item)));
         if !in_order.eq(list("processed")) {
-            problems.push((S4, "the stored results repeat an item, or are not in input order".to_owned()));
+            problems.push((
+                Rule::JobResultOrder,
+                "the stored results repeat an item, or are not in input order".to_owned(),
+            ));
         }
         if code != if bad.is_empty() { 0 } else { INCOMPLETE } {
-            problems.push((S4, format!("`run results` exits with {code} for a job with {} failing items", bad.len())));
+            let problem = format!("`run results` exits with {code} for a job with {} failing items", bad.len());
+            problems.push((Rule::JobResultsExitCode, problem));
         }
     }
 
     if let Some(code) = call.output_int("exit-code-after-skip").filter(|code| *code != 0) {
-        problems.push((S4, format!("the exit code is {code} after the failed items were skipped")));
+        problems
+            .push((Rule::JobExitCodeAfterSkip, format!("the exit code is {code} after the failed items were skipped")));
     }
     problems
 }
@@ -85,34 +99,10 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
 mod tests {
     use crate::invariants::tests::messages;
 
-    fn violations(kind: &str, outcome: &str) -> Vec<String> {
-        let job = r#":job "j" :items ["a" "b" "c"] :bad ["b"]"#;
-        let text = format!(
-            "{{:process 0 :type :invoke :f :read-job :time 1 :value {{{job}}}}}\n\
-             {{:process 0 :type :{kind} :f :read-job :time 2 :value {{{job} {outcome}}}}}"
-        );
-        messages(&text)
-    }
-
     #[test]
-    fn each_wrong_outcome_is_a_violation_and_a_repeated_item_is_not() {
-        let right = r#":processed ["a" "c" "a"] :failed ["b"] :exit-code 5 :exit-code-after-skip 0"#;
-        assert_eq!(violations("ok", right), [""; 0]);
-        assert!(violations("fail", "")[0].contains("could not be read"));
-        for (correct, wrong, message) in [
-            (r#""c" "#, "", "S4 j: 1 items were neither processed nor reported as failed, such as c"),
-            (r#""c" "#, r#""c" "z" "#, "not in the list, such as z"),
-            (r#"["b"]"#, "[]", "failing items are not reported as failed, such as b"),
-            (r#"["b"]"#, r#"["a" "b"]"#, "S6 j: 1 items are wrongly reported as failed, such as a"),
-            (r#"["b"]"#, r#"["b" "b"]"#, "more than once"),
-            (":exit-code 5", ":exit-code 0", "the exit code is wrong"),
-            ("skip 0", "skip 5", "the exit code is 5 after"),
-            (r#""a"]"#, r#""a"] :results-exit-code 5"#, "the stored results repeat an item"),
-            (r#"["a" "c" "a"]"#, r#"["c" "a"] :results-exit-code 5"#, "not in input order"),
-            (r#" "a"]"#, "] :results-exit-code 0", "`run results` exits with 0"),
-        ] {
-            let found = violations("ok", &right.replace(correct, wrong));
-            assert!(found.len() == 1 && found[0].contains(message), "{message}: {found:?}");
-        }
+    fn an_item_may_be_processed_twice() {
+        let history = "{:process 0 :type :invoke :f :read-job :time 1 :value {:job j :items [a b c] :bad [b]}}
+            {:process 0 :type :ok :f :read-job :time 2 :value {:processed [a c a] :failed [b] :exit-code 5}}";
+        assert_eq!(messages(history), [""; 0]);
     }
 }

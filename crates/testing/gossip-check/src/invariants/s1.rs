@@ -13,6 +13,7 @@ use crate::facts::Facts;
 use crate::facts::leases::Lease;
 use crate::findings::Tally;
 use crate::history::{Name, name, seconds};
+use crate::rules::Rule;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
@@ -30,7 +31,7 @@ struct Interval<'a> {
     to: i64,
     fence: Option<i64>,
     worker: Name<'a>,
-    what: &'static str,
+    is_section: bool,
     at: usize,
 }
 
@@ -41,7 +42,8 @@ impl Interval<'_> {
 
     fn text(&self) -> String {
         let fence = self.fence.map_or_else(|| "none".to_owned(), |f| f.to_string());
-        format!("{} {} fence {fence}", self.worker, self.what)
+        let what = if self.is_section { "was in a critical section with" } else { "believed it held" };
+        format!("{} {what} fence {fence}", self.worker)
     }
 }
 
@@ -52,11 +54,13 @@ fn interval_overlaps(facts: &Facts<'_>, shard: &str, mut intervals: Vec<Interval
     let mut reach: Option<&Interval<'_>> = None;
     for b in &intervals {
         if let Some(a) = reach.filter(|a| !a.of_one_lease(b)) {
-            tally.add((b.from < a.to).then(|| {
+            let violation = (b.from < a.to).then(|| {
                 let (from, until) = (seconds(b.from), seconds(a.to));
                 let message = format!("shard {shard}: {} from {from}, but {} until {until}", b.text(), a.text());
                 facts.violation(message, [a.at, b.at])
-            }));
+            });
+            let rule = if a.is_section || b.is_section { Rule::OverlappingSection } else { Rule::OverlappingBeliefs };
+            tally.add(rule, violation);
         }
         if reach.is_none_or(|a| a.to <= b.to) {
             reach = Some(b);
@@ -69,14 +73,7 @@ fn beliefs_in<'a>(leases: &[Lease<'a>]) -> Vec<Interval<'a>> {
     for lease in leases {
         for (from, to, call) in lease.beliefs() {
             let worker = lease.worker.clone();
-            beliefs.push(Interval {
-                from,
-                to,
-                fence: Some(lease.fence),
-                worker,
-                what: "believed it held",
-                at: call.at,
-            });
+            beliefs.push(Interval { from, to, fence: Some(lease.fence), worker, is_section: false, at: call.at });
         }
     }
     beliefs
@@ -92,8 +89,14 @@ fn sections<'a>(facts: &Facts<'a>, shard: &str) -> Vec<Interval<'a>> {
             && from < to
         {
             let worker = call.output("worker").map(name).unwrap_or_default();
-            let what = "was in a critical section with";
-            sections.push(Interval { from, to, fence: call.output_int("fence"), worker, what, at: call.at });
+            sections.push(Interval {
+                from,
+                to,
+                fence: call.output_int("fence"),
+                worker,
+                is_section: true,
+                at: call.at,
+            });
         }
     }
     sections

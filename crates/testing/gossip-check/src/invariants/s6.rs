@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, HashSet};
 use crate::facts::{Facts, finds_nothing, is_final, is_fresh, is_terminal, records};
 use crate::findings::Tally;
 use crate::history::{Call, Name, OPEN_END, Value, name};
+use crate::rules::Rule;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
@@ -32,7 +33,8 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         for (shard, record) in records(call) {
             if let Some(status) = record.get("status").and_then(Value::name).map(str::to_ascii_lowercase) {
                 let message = || format!("shard {shard} is still {status} at the end");
-                tally.add((!is_terminal(&status)).then(|| facts.violation(message(), [call.end()])));
+                let violation = (!is_terminal(&status)).then(|| facts.violation(message(), [call.end()]));
+                tally.add(Rule::UnfinishedShard, violation);
             }
             seen.insert(shard);
         }
@@ -40,9 +42,9 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
     never_read(facts, seen, &mut tally);
     for call in facts.calls.iter().filter(|call| is_unfinished_scan(call)) {
         let scan = call.input("scan").map(name).unwrap_or_default();
-        tally.add(Some(
-            facts.violation(format!("{scan} did not finish in time"), [call.completed_at.unwrap_or(call.at)]),
-        ));
+        let violation =
+            facts.violation(format!("{scan} did not finish in time"), [call.completed_at.unwrap_or(call.at)]);
+        tally.add(Rule::UnfinishedScan, Some(violation));
     }
     super::jobs::check(facts, super::Invariant::S6, tally)
 }
@@ -67,7 +69,8 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
     for (node, calls) in asked.into_iter().filter(|(node, _)| facts.healing.must_serve(node)) {
         let silent = !calls.iter().any(|c| c.ok() || finds_nothing(c));
         let message = || format!("node {node} did not respond to any final read");
-        tally.add(silent.then(|| facts.violation(message(), calls.iter().map(|c| c.completed_at.unwrap_or(c.at)))));
+        let places = calls.iter().map(|c| c.completed_at.unwrap_or(c.at));
+        tally.add(Rule::SilentNode, silent.then(|| facts.violation(message(), places)));
     }
 }
 
@@ -95,6 +98,6 @@ fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Ta
             continue;
         }
         let message = format!("shard {shard} is missing from all final reads");
-        tally.add(Some(facts.violation(message, [exists, last.end()])));
+        tally.add(Rule::UnreadShard, Some(facts.violation(message, [exists, last.end()])));
     }
 }

@@ -16,6 +16,7 @@ use super::s6::is_unfinished_scan;
 use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
+use crate::rules::Rule;
 
 /// The maximum number of examples of each kind in a message.
 const MAX_EXAMPLES: usize = 3;
@@ -53,7 +54,8 @@ fn missing_report(facts: &Facts<'_>, planted: &Call<'_>, asked: &[&Call<'_>], ta
     let error = last.completion.and_then(|op| op.error.as_ref());
     let why = error.map_or_else(String::new, |error| format!(": {error}"));
     let places = [planted.end(), last.completed_at.unwrap_or(last.at)];
-    tally.add(Some(facts.violation(format!("{} never produced a complete report{why}", scan(planted)), places)));
+    let message = format!("{} never produced a complete report{why}", scan(planted));
+    tally.add(Rule::MissingReport, Some(facts.violation(message, places)));
 }
 
 /// Discrepancies by kind, with their count and the first examples.
@@ -113,11 +115,12 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, [of_files, 
         places.iter().for_each(|(place, times)| wrong_secrets.add("invented", *times, || format!("{file} {place}")));
     }
 
-    for (discrepancies, tally) in [(wrong_files, of_files), (wrong_secrets, of_secrets)] {
+    let halves = [(Rule::WrongFiles, wrong_files, of_files), (Rule::WrongSecrets, wrong_secrets, of_secrets)];
+    for (rule, discrepancies, tally) in halves {
         for (kind, (count, mut examples)) in discrepancies.0 {
             examples.sort_unstable();
             let message = format!("{}: {count} {kind}, such as {}", scan(planted), examples.join(", "));
-            tally.violations.push(facts.violation(message, [planted.end(), report.end()]));
+            tally.report(rule, [facts.violation(message, [planted.end(), report.end()])]);
         }
     }
 }

@@ -237,7 +237,7 @@ pub(super) fn messages(history: &str) -> Vec<String> {
     let facts = crate::facts::Facts::new(&ops, None).unwrap();
     let of = |&id: &Invariant| {
         let tally = super::check(id, &facts).unwrap_or_default();
-        tally.violations.into_iter().map(move |found| format!("{id} {}", found.message))
+        tally.violations.into_iter().map(move |(_, found)| format!("{id} {}", found.message))
     };
     Invariant::ALL.iter().flat_map(of).collect()
 }

@@ -61,7 +61,8 @@ impl Verdict {
             check.violations.push(violation);
             check.count = check.count.max(check.violations.len() as u64);
         } else {
-            self.checks.push(Check::new(id, Tally { count: 1, violations: vec![violation] }, true, None));
+            let check = Check::new(id, Tally::default(), true, None);
+            self.checks.push(Check { validity: Validity::False, count: 1, violations: vec![violation], ..check });
             self.checks.sort_by_key(|check| check.id);
         }
         self.decide();

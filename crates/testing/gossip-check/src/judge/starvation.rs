@@ -1,15 +1,17 @@
-//! Accounts for the CPU time that other programs took from the test. That can explain a missed deadline, but never a
-//! safety violation.
+//! The one rule for a test machine from which other programs took CPU time.
+//!
+//! A time bound grows by the measured stall. A period counts as stalled entirely if more than a quarter of it was.
+//! A run passes only if it needs at most 3 s of that. A miss that needs more is too little evidence,
+//! because the service may have stalled too. Checks of safety take no stall into account.
 
 use std::ops::RangeInclusive;
 
-use super::{Check, Doubt, Validity};
+use super::{Check, Doubt};
+use crate::allowances::Allowance;
+use crate::rules::Rule;
 
-/// The most by which a stall extends a bound in a run that passes.
-const MAX_STALL_NS: i64 = 3_000_000_000;
-
-/// Returns for how long the machine stalled between two times.
-type Stall<'a> = dyn Fn(i64, i64) -> i64 + 'a;
+/// Returns how much of the time between two moments counts as stalled.
+pub(crate) type Stall<'a> = dyn Fn(i64, i64) -> i64 + 'a;
 
 /// What the harness measured, in nanoseconds of the history's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,61 +23,56 @@ pub struct Starvation {
 }
 
 impl Starvation {
-    /// The maximum total duration of the phases after the faults: recovery, finishing the shards, and the final reads.
-    pub const RECOVERY_NS: i64 = 180_000_000_000;
+    /// Runs a check that extends its bounds by the stall.
+    pub(super) fn judge(&self, check: impl Fn(&Stall<'_>) -> Check) -> Check {
+        let strict = check(&|from, to| self.measured(from, to).min(Allowance::Stall.nanos()));
+        let Some(miss) = strict.violations.first() else { return strict };
 
-    /// The shortest of those phases, in which gossip converges.
-    pub(super) const CONVERGENCE_NS: i64 = 15_000_000_000;
+        let mut lenient = check(&|from, to| self.counted(from, to));
+        if lenient.violations.is_empty() {
+            lenient.fail_with_doubt(Rule::Starved, Doubt::TooLittleEvidence, starved(&miss.message));
+        }
+        lenient
+    }
 
-    /// If starvation in the `window` before `time` can explain a missed deadline, returns `missed` with that reason.
-    ///
-    /// The machine must have stalled for a quarter of the window, or of a shorter phase at its end.
-    /// The deadlines have a larger margin.
-    pub fn explain(&self, missed: &str, time: i64, window: i64) -> Option<String> {
-        let overlaps =
-            |period: &RangeInclusive<i64>| *period.start() <= time && time.saturating_sub(window) <= *period.end();
-        let mut phases = [Self::CONVERGENCE_NS, Self::RECOVERY_NS / 3, window].into_iter();
-        let stalled = phases.any(|phase| phase <= window && self.stall(time.saturating_sub(phase), time) > phase / 4);
-        (stalled || self.periods.iter().any(overlaps)).then(|| starved(missed))
+    /// Applies the rule to a deadline that a tier checks by itself, and that was missed at `time`.
+    /// If starvation explains that, returns `missed` with the reason.
+    pub fn explain(&self, missed: &str, time: i64) -> Option<String> {
+        let stall = |from, to| self.counted(from, to);
+        has_stalled_phase(&stall, time, Allowance::AllPhases.nanos()).then(|| starved(missed))
     }
 
     /// For how long the machine stalled between two times.
-    pub(super) fn stall(&self, from: i64, to: i64) -> i64 {
+    fn measured(&self, from: i64, to: i64) -> i64 {
         let later = &self.stalls[self.stalls.partition_point(|stall| *stall.end() < from)..];
         let overlapping = later.iter().take_while(|stall| *stall.start() <= to);
         overlapping.map(|stall| to.min(*stall.end()).saturating_sub(from.max(*stall.start())).max(0)).sum()
     }
 
-    /// Runs a check that extends its bounds by the stall between two times.
-    /// If it passes only because of a stall of more than [`MAX_STALL_NS`], its result is unknown:
-    /// the service may have stalled too.
-    pub(super) fn with_stalls(&self, check: impl Fn(&Stall<'_>) -> Check) -> Check {
-        let strict = check(&|from, to| self.stall(from, to).min(MAX_STALL_NS));
-        let Some(first) = strict.violations.first() else { return strict };
-        let mut lenient = check(&|from, to| self.stall(from, to));
-        if lenient.violations.is_empty() {
-            lenient.add_doubt(Doubt::TooLittleEvidence, starved(&first.message));
-        }
-        lenient
-    }
+    /// How much of the time between two moments counts as stalled.
+    fn counted(&self, from: i64, to: i64) -> i64 {
+        let length = to.saturating_sub(from).max(0);
+        let measured = self.measured(from, to);
 
-    /// Removes the violations of a liveness check that starvation explains. The check is then never reported as valid.
-    pub(super) fn excuse(&self, mut check: Check, window: i64) -> Check {
-        let mut first = None;
-        check.violations.retain(|violation| {
-            let explained = self.explain(&violation.message, violation.time, window);
-            let stands = explained.is_none();
-            first = first.take().or(explained);
-            stands
-        });
-        if let Some(note) = first.filter(|_| check.violations.is_empty()) {
-            check.validity = Validity::Unknown;
-            check.add_doubt(Doubt::TooLittleEvidence, note);
-        }
-        check
+        let exceeds_share = measured.saturating_mul(100) > length.saturating_mul(Allowance::StalledShare.amount());
+        let is_in_period = self.periods.iter().any(|period| *period.start() <= to && from <= *period.end());
+
+        if exceeds_share || is_in_period { length } else { measured }
     }
 }
 
-pub(super) fn starved(missed: &str) -> String {
+/// Whether the whole period counts as stalled. Nothing less explains a failure that shows no delay to compare.
+pub(crate) fn is_stalled(stall: &Stall<'_>, from: i64, to: i64) -> bool {
+    stall(from, to) >= to.saturating_sub(from)
+}
+
+/// Whether the `window` before `time` is stalled, or a shorter phase at its end.
+/// A history does not show in which phase a deadline was missed.
+pub(crate) fn has_stalled_phase(stall: &Stall<'_>, time: i64, window: i64) -> bool {
+    let phases = [Allowance::ConvergencePhase.nanos(), Allowance::LongestPhase.nanos(), window];
+    phases.into_iter().any(|phase| phase <= window && is_stalled(stall, time.saturating_sub(phase), time))
+}
+
+fn starved(missed: &str) -> String {
     format!("{missed}, but the machine was starved of CPU")
 }

@@ -1,12 +1,12 @@
 //! Edits recorded histories at random. An illegal edit must never pass, and a legal one must never fail.
 
-mod illegal;
+pub(crate) mod illegal;
 
 use std::collections::{BTreeMap, HashSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use gossip_check::history::{Call, Map, Op, OpType, Process, calls, load, number};
-use gossip_check::judge::{Doubt, Options, Validity, Verdict, judge};
+use gossip_check::judge::{Doubt, Options, Starvation, Validity, Verdict, judge};
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -19,9 +19,12 @@ fn seeds() -> std::ops::Range<u64> {
     0..std::env::var("EDIT_SEEDS").map_or(3, |seeds| seeds.parse().unwrap())
 }
 
+pub(crate) fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../histories/recorded")
+}
+
 fn recordings() -> BTreeMap<String, Vec<Op>> {
-    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../histories/recorded");
-    let folder = std::env::var_os("EDIT_HISTORIES").map_or(recorded, Into::into);
+    let folder = std::env::var_os("EDIT_HISTORIES").map_or_else(folder, Into::into);
     let files = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
     files.map(|file| (file.file_name().into_string().unwrap(), load(&file.path()).unwrap().ops)).collect()
 }
@@ -65,6 +68,30 @@ fn the_recordings_pass() {
     assert!(recordings.len() >= 5);
     for (name, ops) in recordings {
         assert_eq!(verdict(ops).validity, Validity::True, "{name}");
+    }
+}
+
+/// Every checkpoint times out for 40 s, and the machine stalls for 16 s of them.
+#[test]
+fn timeouts_on_a_starved_machine_are_too_little_evidence() {
+    const SECOND: i64 = 1_000_000_000;
+
+    let mut ops = load(&folder().join("local-lock.edn.gz")).unwrap().ops;
+    let checkpoint = ops.iter().find(|op| op.f == "checkpoint").unwrap().clone();
+    for second in 20..60 {
+        let invocation = Op { process: Process::Client(1_000 + second), time: second * SECOND, ..checkpoint.clone() };
+        let timeout = Op { typ: OpType::Info, time: invocation.time + SECOND, ..invocation.clone() };
+        ops.extend([invocation, timeout.with_error("deadline", "")]);
+    }
+    number(&mut ops);
+
+    for start in [20, 32, 44] {
+        let starvation = Starvation { periods: Vec::new(), stalls: vec![start * SECOND..=(start + 16) * SECOND] };
+        let availability_of = Some(["n1", "n2", "n3"].map(String::from).into());
+        let verdict = judge(&ops, &Options { starvation, availability_of, ..Options::default() }).unwrap();
+
+        assert_eq!(verdict.doubts(Doubt::Unexplained), [""; 0]);
+        assert!(verdict.may_be_repeated());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use gossip_check::guarantees::Invariant;
 use gossip_check::history::{Op, OpType, Process, Recording, Value, number};
-use gossip_check::judge::{Diagnostics, Doubt, Options, Starvation, Validity, Verdict, judge_recording};
+use gossip_check::judge::{Diagnostics, Options, Validity, Verdict, judge_recording};
 use gossip_check::model::generate::ModelService;
 use gossip_check::report::{RunInfo, text};
 
@@ -61,17 +61,11 @@ impl History {
         number(&mut self.ops);
         judge_recording(&Recording { ops: self.ops.clone(), ..Recording::default() }, options)
     }
-
-    fn unexplained(&mut self) -> String {
-        self.judge(&of_a_run()).doubts(Doubt::Unexplained).concat()
-    }
 }
 
 fn of_a_run() -> Options {
     Options { availability_of: Some(["n1", "n2", "n3"].map(String::from).into()), ..Options::default() }
 }
-
-const RENEWAL: &str = r#":shard "a" :worker "w" :fence 1 :lease-ms 100"#;
 
 #[test]
 fn the_worst_finding_decides_and_only_missing_evidence_allows_a_repeat() {
@@ -133,44 +127,6 @@ fn an_undecided_response_is_unexplained_and_its_row_does_not_pass() {
     let verdict = history.judge(&of_a_run());
     assert_ne!(verdict.check(Invariant::S2).unwrap().validity, Validity::True);
     assert!(verdict.validity != Validity::True && !verdict.may_be_repeated());
-}
-
-#[test]
-fn a_kind_of_call_that_never_works_or_stops_working_is_unexplained() {
-    let unexplained = |successes: usize, failures: usize| {
-        let mut history = History::new();
-        (0..successes).for_each(|_| _ = history.call("renew", RENEWAL));
-        for _ in 0..failures {
-            history.grant("a");
-            history.fail(OpType::Fail, "renew", RENEWAL, "overloaded");
-        }
-        history.unexplained()
-    };
-    assert!(unexplained(0, 3).contains("every :renew failed: 3, first"));
-    assert!(unexplained(1, 5).contains("every :renew failed for 4.000 s"));
-    assert_eq!(unexplained(0, 2) + &unexplained(1, 3), "");
-}
-
-#[test]
-fn a_transport_error_or_a_silent_node_needs_a_fault_or_a_stall() {
-    for (f, fields, reason, message) in [
-        ("renew", RENEWAL, "transport", "transport errors while no fault was active"),
-        ("publish", r#":node "n1""#, "deadline", "node n1 did not respond"),
-    ] {
-        let history = |fault: Option<&str>| {
-            let mut history = History::new();
-            fault.inspect(|fault| history.nemesis(fault));
-            for _ in 0..5 {
-                history.call("renew", RENEWAL);
-                history.fail(OpType::Info, f, fields, reason);
-            }
-            history
-        };
-        assert!(history(None).unexplained().contains(message));
-        assert_eq!(history(Some("kill")).judge(&of_a_run()).validity, Validity::True);
-        let starvation = Starvation { stalls: vec![0..=20 * STEP], ..Starvation::default() };
-        assert!(history(None).judge(&Options { starvation, ..of_a_run() }).may_be_repeated());
-    }
 }
 
 #[test]

@@ -340,7 +340,7 @@ fn add_clojure_findings(
 ) {
     for other in metadata.items("found") {
         let (id, violation) = finding(other, ops);
-        let excuse = starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS);
+        let excuse = starvation.explain(&violation.message, violation.time);
         let message = format!("{id}: {}", violation.message);
         match (Invariant::from_id(&id), excuse) {
             (Some(Invariant::S6), Some(excuse)) => diagnostics.missing_evidence.push(excuse),

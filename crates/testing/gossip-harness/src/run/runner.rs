@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use gossip_check::guarantees::RULES;
 use gossip_check::history::{Op, Recording};
-use gossip_check::judge::{Diagnostics, Starvation, Validity};
+use gossip_check::judge::{Diagnostics, Validity};
 use gossip_client::{Client, Options, Tls};
 use tokio::sync::watch;
 
@@ -197,7 +197,7 @@ impl Run {
         let starvation = starvation::in_history(&measured.periods, &measured.node_load, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
         for (time, missed) in missed_deadlines.drain(..) {
-            match starvation.explain(&missed, time, Starvation::RECOVERY_NS) {
+            match starvation.explain(&missed, time) {
                 Some(explained) => diagnostics.missing_evidence.push(explained),
                 None => node_failures.push(missed),
             }

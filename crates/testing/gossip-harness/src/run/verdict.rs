@@ -1,5 +1,9 @@
 //! The pass criteria for a run of a workload under a nemesis.
 
+use std::time::Duration;
+
+pub use gossip_check::allowances::{GOSSIP_ROUND_NS, gossip_rounds};
+use gossip_check::bounds::Excuse;
 use gossip_check::faults::{Fault, HEAL, LARGE_WRITE};
 use gossip_check::guarantees::Invariant;
 use gossip_check::history::{Op, Recording};
@@ -12,13 +16,6 @@ use crate::load::workload::Kind;
 use crate::record::{coverage, events};
 use crate::run::node_load::NodeLoad;
 use crate::run::starvation::{self, Period};
-
-/// The time between two gossip exchanges initiated by a node, in nanoseconds.
-pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
-
-/// A change of leader takes up to two timeouts until the first round of votes. If that round fails, the timeout
-/// doubles.
-const TIMEOUTS_PER_ELECTION: i64 = 6;
 
 /// How much of its schedule a run executed.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
@@ -88,10 +85,10 @@ impl Default for Conditions {
 }
 
 impl Conditions {
-    /// How much longer than by default a change of leader may take, in nanoseconds.
-    fn election_time_ns(&self) -> i64 {
+    /// By how much the election timeout exceeds the default.
+    fn extra_election_timeout(&self) -> Duration {
         let excess_ms = self.election_timeout_ms.unwrap_or(0).saturating_sub(gossip_common::ELECTION_TIMEOUT_MS);
-        i64::from(u16::try_from(excess_ms).unwrap_or(u16::MAX)) * TIMEOUTS_PER_ELECTION * 1_000_000
+        Duration::from_millis(excess_ms.min(u16::MAX.into()))
     }
 
     /// When other programs starved the machine, on the clock of a history that began at `zero_ms`.
@@ -131,8 +128,8 @@ impl Criteria<'_> {
     }
 
     fn add_measurements(&self, options: &Options, diagnostics: &mut Diagnostics) {
-        if options.election_time_ns > 0 {
-            let seconds = options.election_time_ns as f64 / 1e9;
+        if !options.extra_election_timeout.is_zero() {
+            let seconds = (options.extra_election_timeout * Excuse::ElectionTimeouts.amount()).as_secs_f64();
             diagnostics.notes.push(format!("the election timeout adds {seconds:.1} s to the bounds of A1 to A5"));
         }
         if self.nemesis.parts().contains(&Nemesis::Reconfigure) {
@@ -183,7 +180,7 @@ impl Criteria<'_> {
             must_happen: self.must_happen(),
             starvation: self.conditions.starvation(self.zero_ms),
             availability_of: applies(Invariant::A1).then(|| self.nodes.to_vec()),
-            election_time_ns: self.conditions.election_time_ns(),
+            extra_election_timeout: self.conditions.extra_election_timeout(),
             forbid_false_deaths: self.conditions.rules >= 3,
             // Older builds do not promise it.
             stable_leader: applies(Invariant::A5) && !self.nemesis.rows().any(|row| row.needs_old_bin),
@@ -230,18 +227,6 @@ impl Criteria<'_> {
         wanted.extend(of_workload(self.workload, self.nemesis));
         wanted
     }
-}
-
-/// The gossip rounds within which a metadata update must reach every node:
-/// in a healthy cluster, and in one with a fault.
-///
-/// The first bound is O(log n). During a fault a node may be able to reach only one peer,
-/// which it picks once in n - 1 rounds on average.
-/// The second bound limits the chance of a false alarm to about one in a million.
-pub fn gossip_rounds(nodes: usize) -> (i64, i64) {
-    let log2 = i64::from(nodes.next_power_of_two().ilog2());
-    let peers = i64::try_from(nodes - 1).unwrap_or(i64::MAX);
-    (2 * log2 + 4, peers.saturating_mul(6))
 }
 
 fn any(faults: &[&str]) -> RequiredEvent {

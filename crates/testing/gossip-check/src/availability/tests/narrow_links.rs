@@ -59,13 +59,6 @@ fn a_fault_or_a_requested_transfer_explains_elections_for_five_seconds() {
 }
 
 #[test]
-fn an_election_just_after_a_delay_of_the_machine_is_not_judged() {
-    let delayed = || Options { delays: vec![5_000 * MS..=5_100 * MS], ..Options::default() };
-    let found = [3_000, 6_000, 9_000, NEVER].map(|at| narrow().polled(at).a5(delayed()));
-    assert_eq!(found, [FAIL, UNKNOWN, FAIL, PASS]);
-}
-
-#[test]
 fn a_required_check_needs_a_long_transfer() {
     let found =
         |history: History| history.polled(NEVER).a5(Options { required: [Invariant::A5].into(), ..Options::default() });

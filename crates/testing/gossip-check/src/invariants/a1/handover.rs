@@ -6,27 +6,24 @@
 //! Only time in which clients send writes and no other fault is active counts.
 
 use super::sending_time;
+use crate::allowances::{Allowance, Exemption};
 use crate::availability::health::{Health, impairs};
 use crate::availability::{Attempt, Writes, is_acknowledged_write};
+use crate::bounds::Bound;
 use crate::facts::Facts;
 use crate::facts::leaders::terms;
 use crate::faults::spans::Span;
 use crate::findings::Tally;
 use crate::history::seconds;
-
-/// All times are in nanoseconds.
-const BOUND: i64 = 15_000_000_000;
-/// The service makes no promise for shorter delays.
-const MIN_DELAY: i64 = 100_000_000;
-/// A disk is slow only if its syncs take this many times as long as a write without faults.
-const SLOWDOWN: i64 = 3;
+use crate::judge::starvation::Stall;
+use crate::rules::Rule;
 
 /// Adds one comparison for each term of a slow leader.
 pub(super) fn check(
     facts: &Facts<'_>,
     nodes: usize,
     (writes, health): (&Writes<'_, '_>, &Health<'_>),
-    stall: &dyn Fn(i64, i64) -> i64,
+    stall: &Stall<'_>,
     tally: &mut Tally,
 ) {
     let terms = terms(facts.ops);
@@ -34,14 +31,15 @@ pub(super) fn check(
     let is_undisturbed = |attempt: &&Attempt<'_, '_>| {
         is_acknowledged_write(attempt.call) && health.is_undisturbed(attempt.from, attempt.to)
     };
-    let least_delay =
-        MIN_DELAY.max(median_latency(writes.attempts.iter().filter(is_undisturbed)).saturating_mul(SLOWDOWN));
+    let usual_latency = median_latency(writes.attempts.iter().filter(is_undisturbed));
+    let least_delay = Allowance::SlowSync.nanos().max(usual_latency.saturating_mul(Allowance::Slowdown.amount()));
 
     // A single node has no other to hand over to.
     for span in faults.iter().filter(|_| nodes > 1) {
         let Some(delay) = span.sync_delay().filter(|delay| *delay >= least_delay) else { continue };
-        let others = faults.iter().filter(|other| !std::ptr::eq(**other, *span) && other.overlaps(span.from, span.to));
-        let alone_until = others.map(|other| other.from).fold(span.to, i64::min);
+        let others = faults.iter().filter(|other| !std::ptr::eq(**other, *span));
+        let concurrent = others.filter(|other| Exemption::SecondFault.applies_if(other.overlaps(span.from, span.to)));
+        let alone_until = concurrent.map(|other| other.from).fold(span.to, i64::min);
 
         for term in terms.iter().filter(|term| span.node.as_ref() == Some(&term.leader)) {
             let (from, to) = (span.from.max(term.from), alone_until.min(term.to));
@@ -50,9 +48,10 @@ pub(super) fn check(
             let sent: Vec<_> = begun.filter(|attempt| attempt.to < to).collect();
             let Some(last) = sent.iter().max_by_key(|attempt| attempt.to) else { continue };
 
-            let bound = BOUND + health.election_time + stall(from, last.to);
+            let bound = health.usual(Bound::Handover) + stall(from, last.to);
             let latency = median_latency(sent.iter().copied().filter(|attempt| is_acknowledged_write(attempt.call)));
-            tally.add((sending_time(&sent, from, last.to) > bound && latency >= delay).then(|| {
+            let is_late = sending_time(&sent, from, last.to) > bound && latency >= delay;
+            let violation = is_late.then(|| {
                 let message = format!(
                     "{} still led {} after its syncs began to take {} ms longer (bound {}), although the other nodes had no \
                      fault; the median write took {} ms",
@@ -64,7 +63,8 @@ pub(super) fn check(
                 );
                 let start = facts.ops.partition_point(|op| op.index < span.op.index);
                 facts.violation(message, last.call.completed_at.into_iter().chain([start]))
-            }));
+            });
+            tally.add(Rule::SlowLeader, violation);
         }
     }
 }

@@ -8,13 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reach::Reachability;
+use crate::allowances::Exemption;
 use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 use crate::invariants::g1::entry_value;
-
-/// The longest time from a failed probe to the verdict, in nanoseconds.
-pub(crate) const LONGEST_SUSPICION_NS: i64 = 30_000_000_000;
+use crate::rules::Rule;
 
 /// The verdicts of all views so far.
 #[derive(Debug, Default)]
@@ -46,14 +45,15 @@ impl<'a> Deaths<'a> {
             }
             let has_had_time = reach.refuted_by(node, reader).is_some_and(|deadline| deadline < view.time());
             let runs = self.last_response.get(node).is_some_and(|last| *last > view.at);
-            if node == reader || !has_had_time || !runs {
+            if node == reader || !has_had_time || Exemption::NoLaterResponse.applies_if(!runs) {
                 continue;
             }
             let is_new = is_dead && self.reported.insert(pair.clone());
-            self.tally.add(is_new.then(|| {
+            let violation = is_new.then(|| {
                 let message = format!("node {reader} declares {node} dead, although {node} runs and is reachable");
                 facts.violation(message, [view.end()])
-            }));
+            });
+            self.tally.add(Rule::FalseDeath, violation);
         }
     }
 }

@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Bounds;
+use crate::allowances::Exemption;
+use crate::bounds::Excuse;
 use crate::facts::healing::Healing;
 use crate::faults::spans::affected;
 use crate::faults::{Effect, HEAL, declares, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Value, name};
-use crate::invariants::a2::RECOVERY_SYNCS;
 
 type Pair<'a> = (Name<'a>, Name<'a>);
 
@@ -107,7 +108,7 @@ impl<'a> Reachability<'a> {
         if let Some(delay) = sync_delay(op) {
             self.sync_delay = delay;
             for (node, _) in self.started.iter().filter(|(_, started)| now - **started < self.bounds.healthy) {
-                self.starting.insert(node.clone(), now + RECOVERY_SYNCS * delay);
+                self.starting.insert(node.clone(), now + start_time(delay));
             }
         } else if op.f == HEAL || stops(&op.f, &[Effect::SlowsSyncs]) {
             // A sync that is in progress outlasts the fault.
@@ -168,7 +169,7 @@ impl<'a> Reachability<'a> {
             self.paused.remove(node);
             self.started.insert(node.clone(), now);
             if self.sync_delay > 0 {
-                self.starting.insert(node.clone(), now + RECOVERY_SYNCS * self.sync_delay);
+                self.starting.insert(node.clone(), now + start_time(self.sync_delay));
             }
             self.direct.retain(|(a, b)| a != node && b != node);
         }
@@ -183,7 +184,8 @@ impl<'a> Reachability<'a> {
             let (a, b) = &pair;
             let may_be_unlisted = !is_healthy && (self.joining.contains(a) || self.joining.contains(b));
             let was_direct = self.direct.remove(&pair);
-            if may_be_unlisted || !self.passes(a, b) || !self.passes(b, a) {
+            let is_apart = !self.passes(a, b) || !self.passes(b, a);
+            if Exemption::UnlistedNode.applies_if(may_be_unlisted) || Exemption::Unreachable.applies_if(is_apart) {
                 self.since.remove(&pair);
                 continue;
             }
@@ -192,7 +194,7 @@ impl<'a> Reachability<'a> {
             }
             let is_unaffected = was_direct && self.bounds.degraded.is_some();
             if is_repair && !is_unaffected {
-                self.since.insert(pair, now + self.bounds.healthy);
+                self.since.insert(pair, now + self.bounds.reconnection());
             } else {
                 self.since.entry(pair).or_insert(now);
             }
@@ -230,7 +232,8 @@ impl<'a> Reachability<'a> {
     pub(super) fn since(&self, owner: &Name<'a>, reader: &Name<'a>) -> Option<i64> {
         let pair = (owner.clone(), reader.clone());
         let is_needed = |node: &Name<'a>| node == owner || node == reader || !self.direct.contains(&pair);
-        let started = self.starting.iter().filter(|(node, _)| is_needed(node)).map(|(_, at)| at + self.bounds.healthy);
+        let started =
+            self.starting.iter().filter(|(node, _)| is_needed(node)).map(|(_, at)| at + self.bounds.reconnection());
         Some(started.fold(*self.since.get(&pair)?, i64::max))
     }
 
@@ -251,7 +254,12 @@ impl<'a> Reachability<'a> {
         let was_healthy = self.healthy_since.is_some_and(|since| since <= from);
         // The time to reconnect counts towards the longer bound.
         // The sum of both would exceed the duration of most faults.
-        let reconnecting = from.saturating_sub(published).min(healthy);
+        let reconnecting = from.saturating_sub(published).min(self.bounds.reconnection());
         degraded.filter(|_| !was_healthy).map_or(healthy, |degraded| healthy.max(degraded - reconnecting))
     }
+}
+
+/// The time that a node's start can lose if each sync takes this much longer.
+fn start_time(sync_delay: i64) -> i64 {
+    i64::from(Excuse::RecoverySyncs.amount()) * sync_delay
 }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::guarantees::Invariant;
 use crate::history;
-use crate::judge::{Check, Options, Starvation, Validity, judge};
+use crate::judge::{Check, Options, Validity, judge};
 
 const BOUND: Bounds = Bounds { healthy: 5_000_000_000, degraded: None };
 
@@ -31,7 +31,7 @@ fn violations(text: &str) -> Vec<String> {
 fn violations_within(bounds: Bounds, text: &str) -> Vec<String> {
     let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
     let Outcome { late, backwards, .. } = check(&Facts::new(&ops, None).unwrap(), bounds, &|_, _| 0);
-    late.violations.into_iter().chain(backwards.violations).map(|v| v.message).collect()
+    late.violations.into_iter().chain(backwards.violations).map(|(_, violation)| violation.message).collect()
 }
 
 #[test]
@@ -72,14 +72,6 @@ fn fact_must_cross_a_cut_only_if_a_third_node_bridges_it() {
         1,
         "the metadata entry is still missing after healing"
     );
-}
-
-#[test]
-fn restarted_node_gets_a_new_deadline() {
-    let killed = publish(7, 1.0) + &line(":nemesis", "info", "kill", "[\"n2\"]", 1.1);
-    let back = killed + &line(":nemesis", "info", "start", "[\"n2\"]", 9.0);
-    assert_eq!(violations(&(back.clone() + &view("n2", 3, 18.5))), Vec::<String>::new());
-    assert_eq!(violations(&(back + &view("n2", 3, 19.5))).len(), 1);
 }
 
 #[test]
@@ -266,24 +258,6 @@ fn a_dead_verdict_is_false_only_if_the_reader_could_probe_the_node_for_long_enou
         (cut_both_ways(&[(1, 2), (1, 4), (3, 2)]), 60.0, Validity::True),
     ] {
         assert_eq!(with_deaths(&(faults.clone() + &health("dead", at_s)), strict()).validity, expected, "{faults}");
-    }
-}
-
-#[test]
-fn a_node_that_never_responds_again_may_be_declared_dead() {
-    let only_n2: String = health("dead", 20.0).split_inclusive('\n').take(2).collect();
-    assert_eq!(with_deaths(&only_n2, strict()).validity, Validity::True);
-}
-
-#[test]
-fn starvation_before_a_false_dead_verdict_makes_it_unknown() {
-    for (starved_s, expected) in [(70, Validity::Unknown), (10, Validity::False)] {
-        let starvation = Starvation {
-            periods: vec![starved_s * 1_000_000_000..=(starved_s + 1) * 1_000_000_000],
-            stalls: Vec::new(),
-        };
-        let check = with_deaths(&health("dead", 100.0), Options { starvation, ..strict() });
-        assert_eq!((check.validity, check.required), (expected, expected == Validity::Unknown));
     }
 }
 

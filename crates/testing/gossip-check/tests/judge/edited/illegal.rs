@@ -6,10 +6,10 @@ use gossip_check::judge::Validity;
 /// Returns the wrong completion of a call, given all calls, or `None` if the edit does not apply to it.
 type Apply = fn(&Call<'_>, &[Call<'_>]) -> Option<Op>;
 
-pub(super) struct Edit {
-    pub(super) name: &'static str,
-    pub(super) apply: Apply,
-    pub(super) expected: Validity,
+pub(crate) struct Edit {
+    pub(crate) name: &'static str,
+    pub(crate) apply: Apply,
+    pub(crate) expected: Validity,
 }
 
 const fn violation(name: &'static str, apply: Apply) -> Edit {
@@ -26,7 +26,7 @@ const WRITES: &[&str] = &["checkpoint", "release", "complete", "park"];
 const SPLITS: &[&str] = &["split-replace", "split-residual"];
 const RUN_CHANGES: &[&str] = &["create-run", "register", "cancel-run", "fail-run", "complete-run"];
 
-pub(super) const EDITS: &[Edit] = &[
+pub(crate) const EDITS: &[Edit] = &[
     // One field of a response.
     violation("a reused fence", |call, all| add(call, GRANTS, "fence", -1).filter(|_| follows_a_grant(call, all))),
     violation("a skipped fence", |call, all| add(call, GRANTS, "fence", 1).filter(|_| is_used(call, all))),
