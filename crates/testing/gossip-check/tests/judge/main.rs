@@ -8,5 +8,6 @@ mod generated;
 mod histories;
 mod model_made;
 mod released;
+mod table;
 mod unanswered;
 mod wgl;
