@@ -53,10 +53,14 @@ fn speed(rows: &mut Rows) {
         unseen_entry(11_000 + delay).nemesis(9_000, "kill :value [n2]").nemesis(11_000, "start :value [n2]")
     });
 
-    let upgrade = "upgrade :value [n2] :step 0";
-    rows.limit(Exemption::PendingRestart, rule, [7_900, 8_100], |delay| {
-        unseen_entry(15_000 + delay).nemesis(9_000, upgrade).nemesis(15_000, upgrade)
-    });
+    // The view is read at 20 s. A step that ends at 11 s leaves the node 9 s to receive the entry.
+    let restart = |node: &str, end: i64| {
+        let step = format!("upgrade :value [{node}] :step 0");
+        unseen_entry(20_000).nemesis(9_000, &step).nemesis(end, &step)
+    };
+    rows.limit(Exemption::PendingRestart, rule, [20_100, 11_000], |end| restart("n2", end));
+    rows.exemption(Exemption::PendingRestart, rule, ["n2", "n3"], |node| restart(node, 20_100));
+
     rows.limit(Exemption::EarlierProcess, rule, [10_100, 9_900], |restart| {
         unseen_entry(30_000).nemesis(restart, "upgrade :value [n1]")
     });
