@@ -105,7 +105,8 @@ fn replay(args: &ReplayArgs, inputs: &Inputs, store: &Path) -> Result<u8> {
     let scenario = Scenario::new(args.seed, inputs);
     let (_, hard_limit) = getrlimit(Resource::RLIMIT_CPU)?;
     setrlimit(Resource::RLIMIT_CPU, hard_limit.min(CPU_FACTOR * scenario.end / 1_000), hard_limit)?;
-    let outcome = run::run(scenario, if args.debug { LevelFilter::DEBUG } else { LevelFilter::INFO })?;
+    let log_level = if args.debug { LevelFilter::DEBUG } else { LevelFilter::INFO };
+    let outcome = run::run(scenario, log_level, run::operator)?;
     let summary = Summary::of(&outcome);
     let command = inputs.command(args.seed);
     let has_passed = summary.exit_code() == 0;

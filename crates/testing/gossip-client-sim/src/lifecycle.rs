@@ -2,11 +2,11 @@
 //!
 //! Only a restore or a new founding begins a new history. Each step chooses a fault, and the load continues meanwhile.
 
-mod faults;
-mod founding;
-mod gossipctl;
-mod machines;
-mod steps;
+pub(crate) mod faults;
+pub(crate) mod founding;
+pub(crate) mod gossipctl;
+pub(crate) mod machines;
+pub(crate) mod steps;
 
 use std::rc::Rc;
 

@@ -1,7 +1,7 @@
 //! Executes a fault schedule on the simulated machines, and records its steps as a local run does.
 
 mod disks;
-mod links;
+pub(crate) mod links;
 pub(crate) mod members;
 mod points;
 
@@ -13,18 +13,17 @@ use gossip_harness::schedule::{Action, FaultTarget, SlowNodes, node_name};
 
 use crate::scenario::{Extra, START, Scenario};
 use crate::world::findings::{Finding, count};
-use crate::world::hosts::WORKERS;
+use crate::world::hosts::{Host, WORKERS};
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FIRST_PORT, Node};
-use crate::world::outages::during_transfer;
 use crate::world::random::chance;
+use crate::world::rules::{Excuse, Rule};
 use crate::world::stress::{self, Stress};
-use crate::world::time::{Millis, NO_SKEW, NodeClock, is_paused, now, sleep_until, wait_for};
+use crate::world::time::{Millis, NO_SKEW, NodeClock, TICK, is_paused, now, sleep, sleep_until, wait_for};
+use crate::world::timeline::Incident;
 
 /// How long a step waits for the cluster. Waiting delays the steps that end other faults.
 const STEP_TIMEOUT: Millis = 2_000;
-/// The node's own limit for a shutdown is 3 s.
-const SHUTDOWN_TIMEOUT: Millis = 4_000;
 
 /// The value of a step's record, or why the step had no effect.
 type Executed = Result<Value, &'static str>;
@@ -163,8 +162,7 @@ impl<'a> Nemesis<'a> {
             Action::Skew(skews) => {
                 skews.iter().for_each(|(target, skew)| NodeClock::with(target.node(), |clock| clock.set_skew(*skew)));
                 // The next leader's clock differs from this one's.
-                let client = self.client.clone();
-                tokio::spawn(async move { during_transfer(client.transfer_leader(None)).await });
+                tokio::task::spawn_local(request_transfer(self.client.clone()));
             }
             Action::ResetClock => nodes::all().for_each(|node| NodeClock::with(node, |clock| clock.set_skew(NO_SKEW))),
             Action::Shrink(target) | Action::DamageDisk(target, _) => return self.remove(target.node(), action).await,
@@ -179,11 +177,7 @@ impl<'a> Nemesis<'a> {
     async fn kill(&self, hit: &[usize]) -> Value {
         if chance(25) && !hit.iter().any(|node| is_paused(*node)) {
             self.begin(Fault::Kill, hit);
-            hit.iter().for_each(|node| nodes::with(*node, Node::terminate));
-            wait_for(SHUTDOWN_TIMEOUT, || !hit.iter().any(|node| nodes::is_up(*node))).await;
-            for &node in hit.iter().filter(|node| nodes::is_up(**node)) {
-                Finding::new("node", "it ignores SIGTERM").on_node(node).report();
-            }
+            terminate(hit).await;
         } else if Stress::KillsInWrites.is_on() {
             Stress::KillsInWrites.count(1);
             self.begin(Fault::Kill, hit);
@@ -224,6 +218,37 @@ impl<'a> Nemesis<'a> {
         }
         members::shrink(self.client, node, STEP_TIMEOUT).await;
         Ok(value)
+    }
+}
+
+/// Sends SIGTERM, and waits for the exits.
+pub(crate) async fn terminate(hit: &[usize]) {
+    hit.iter().for_each(|node| nodes::with(*node, Node::terminate));
+    wait_for(Excuse::Shutdown.amount(), || !hit.iter().any(|node| nodes::is_up(*node))).await;
+    for &node in hit.iter().filter(|node| nodes::is_up(**node)) {
+        Finding::new(Rule::NodeIgnoresSigterm, "it ignores SIGTERM").on_node(node).report();
+    }
+}
+
+/// Asks the leader once for a transfer. It rejects writes meanwhile, even if the transfer fails.
+async fn request_transfer(client: Client) {
+    let Some(leader) = nodes::leader() else { return };
+    let client = client.pinned(&nodes::address(leader));
+
+    let record_until_arrival = async {
+        Incident::Transfer.record();
+        // A fault of the link may hold the request back.
+        loop {
+            sleep(TICK).await;
+            if links::is_faulty(Host::Operator, Host::Node(leader)) {
+                Incident::Transfer.record();
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = record_until_arrival => {}
+        _ = client.transfer_leader(None) => {}
     }
 }
 

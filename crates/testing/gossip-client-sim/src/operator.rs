@@ -1,13 +1,12 @@
 //! The phases of a seed: load under faults, recovery, and the checks of a cluster at rest.
 
-mod experiments;
+pub(crate) mod experiments;
 pub(crate) mod replicas;
 
 use std::rc::Rc;
 
 use anyhow::Result;
 use gossip_check::faults::HEAL;
-use gossip_check::guarantees::Invariant::{G1, S6};
 use gossip_check::history::Value;
 use gossip_check::judge::Validity;
 use gossip_client::{Client, Options};
@@ -26,30 +25,20 @@ use crate::world::findings::{Checked, Finding, count, ensure, violation};
 use crate::world::hosts::Host;
 use crate::world::log::LOG;
 use crate::world::nodes::{self, Flags, Node};
+use crate::world::rules::{Excuse, Rule};
 use crate::world::sockets::{ACTIVITY, Activity};
 use crate::world::time::{Millis, duration, now, sleep_until, wait_for};
 use crate::world::{sockets, stress};
 
-/// The bounds of guarantees S6 and G1.
-const RECOVERY: Millis = 60_000;
+/// The bound of guarantee G1. The history checker compares the views that the nodes have by then.
 const CONVERGENCE: Millis = 15_000;
-/// The connections to one node that the workers and the operator keep.
-const IDLE_CLIENTS: usize = 12;
-/// A node pings after 10 s of silence, and then waits for 20 s.
-const KEEPALIVE: Millis = 31_000;
-/// A worker at rest only answers pings and closes streams.
-const IDLE_WRITES: usize = 20;
 /// The watcher's process number in the history. Those of the workers' calls are lower.
 const WATCHER: i64 = 1_000_000_000;
 
 /// An error is a violation after which the remaining checks would be meaningless.
 pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     Host::Operator.boot();
-    let founders: Vec<usize> = nodes::all().collect();
-    for &node in &founders {
-        nodes::install_founder(node, Flags { founders: founders.clone(), seeds: Vec::new() });
-        nodes::with(node, Node::start);
-    }
+    found_cluster(&Vec::from_iter(nodes::all()));
     let client = connect_workers(&shared)?;
     sleep_until(START / 2).await;
     stress::enable(&shared.scenario.stresses);
@@ -69,7 +58,7 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
         let result = contract.finish().await;
         count("runs of the contract load", result.is_some().into());
         if let Some(failed) = result.filter(|result| result.validity != Validity::True) {
-            violation("contract", failed.detail);
+            violation(Rule::ContractBroken, failed.detail);
         }
     }
     // A node that differs does not recover, and the difference is the more useful finding.
@@ -85,13 +74,21 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     }
     check_rest().await?;
     let (_, duplicates) = watcher.await?.settle(duration(CONVERGENCE)).await;
-    duplicates.into_iter().for_each(|duplicate| violation(G1, duplicate));
+    duplicates.into_iter().for_each(|duplicate| violation(Rule::MemberListedTwice, duplicate));
 
     if let Some(experiment) = shared.scenario.experiment {
         experiments::run(experiment).await?;
     }
     shared.is_complete.set(true);
     Ok(())
+}
+
+/// Starts these nodes with empty disks.
+pub(crate) fn found_cluster(founders: &[usize]) {
+    for &node in founders {
+        nodes::install_founder(node, Flags { founders: founders.to_vec(), seeds: Vec::new() });
+        nodes::with(node, Node::start);
+    }
 }
 
 /// Gives the workers the members' addresses, and returns the operator's own client.
@@ -112,7 +109,9 @@ pub(crate) fn start_load(shared: &Rc<Shared>, client: &Client) -> JoinHandle<()>
 /// Waits for the workers, and for the operator's own clients.
 pub(crate) async fn await_clients(shared: &Shared, are_finished: impl Fn() -> bool) -> Checked {
     let is_idle = || shared.busy_workers.get() == 0 && are_finished();
-    ensure(wait_for(RECOVERY, is_idle).await, S6, || "the clients did not finish".into())
+    ensure(wait_for(Excuse::Progress.amount(), is_idle).await, Rule::ClientsHang, || {
+        "the clients did not finish".into()
+    })
 }
 
 fn addresses() -> Vec<NodeAddress> {
@@ -147,23 +146,23 @@ fn watcher(shared: &Shared) -> Result<Watcher> {
     Ok(Watcher::new(caller, addresses(), interval))
 }
 
-async fn await_recovery(shared: &Shared, client: &Client) -> Result<()> {
-    members::grow(client, RECOVERY).await;
-    let are_ready = wait_for(RECOVERY, || nodes::all().all(nodes::is_ready)).await;
-    let are_voters = are_ready && members::await_voters(client, RECOVERY).await;
+pub(crate) async fn await_recovery(shared: &Shared, client: &Client) -> Result<()> {
+    let limit = Excuse::Progress.amount();
+    members::grow(client, limit).await;
+    let service = members::await_service(client, limit).await;
     shared.recorder.nemesis(HEAL, Value::Nil, None);
-    ensure(are_ready, S6, || "a node is not ready after the faults".into())?;
-    ensure(are_voters, S6, || "after the faults, a node is not a voter at its address".into())?;
+    service?;
     pool::await_recovery(shared).await;
     Ok(())
 }
 
 /// A node closes the dead connections that it has accepted.
-async fn await_keepalive() -> Checked {
+pub(crate) async fn await_keepalive() -> Checked {
     while let Some((since, host)) = sockets::oldest_dead() {
         let is_closed = || sockets::oldest_dead() != Some((since, host));
-        if !wait_for((since + KEEPALIVE).saturating_sub(now()), is_closed).await {
-            return Err(Finding::new("connections", "it has kept a dead connection open").at(since, host));
+        let deadline = since + Excuse::Keepalive.amount();
+        if !wait_for(deadline.saturating_sub(now()), is_closed).await {
+            return Err(Finding::new(Rule::DeadConnectionKept, "it has kept a dead connection open").at(since, host));
         }
     }
     Ok(())
@@ -172,14 +171,18 @@ async fn await_keepalive() -> Checked {
 /// Without load, no retry loop continues. `ACTIVITY` must have been empty at `from`.
 fn check_retries(from: Millis) -> Checked {
     for (host, Activity { connections, writes }) in ACTIVITY.take() {
-        let is_idle = connections == 0 && (writes <= IDLE_WRITES || !matches!(host, Host::Worker(_)));
-        ensure(is_idle, "retries", || {
-            format!("it opened {connections} connections and wrote {writes} times without load")
+        let at_host = |finding: Finding| finding.at(from, host);
+        ensure(connections == 0, Rule::ConnectionsAtRest, || {
+            format!("it opened {connections} connections without load")
         })
-        .map_err(|finding| finding.at(from, host))?;
+        .map_err(at_host)?;
+
+        let is_idle = writes as u64 <= Excuse::IdleWrites.amount() || !matches!(host, Host::Worker(_));
+        ensure(is_idle, Rule::WritesAtRest, || format!("it wrote {writes} times without load")).map_err(at_host)?;
     }
+
     let requests = LOG.with_borrow(|log| log.requests_since(from));
-    ensure(requests == 0, "retries", || format!("{requests} requests arrived without load"))
+    ensure(requests == 0, Rule::RequestsAtRest, || format!("{requests} requests arrived without load"))
 }
 
 /// Applies the rules of the quiet phase.
@@ -188,7 +191,7 @@ pub(crate) async fn check_rest() -> Result<()> {
     let members = nodes::cluster();
     let sample = |&node: &usize| {
         let metrics = nodes::with(node, |node| node.metrics());
-        format!("{metrics}{} {}\n", quiet::OPEN_FILES, sockets::open_count(Host::Node(node)))
+        format!("{metrics}{} {}\n", quiet::OPEN_FILES, sockets::ends_at(Host::Node(node)).len())
     };
     let names: Vec<String> = members.iter().copied().map(node_name).collect();
     let mut found = Vec::new();
@@ -200,9 +203,13 @@ pub(crate) async fn check_rest() -> Result<()> {
         let after: Vec<String> = members.iter().map(sample).collect();
         let samples = |at: usize| Samples { node: &names[at], before: &before[at], after: &after[at] };
 
-        let broken = quiet::violations(&Vec::from_iter((0..members.len()).map(samples)), IDLE_CLIENTS)?;
-        found =
-            broken.into_iter().map(|broken| Finding::new("quiet", broken)).chain(check_retries(from).err()).collect();
+        let idle_clients = Excuse::IdleClients.amount() as usize;
+        let broken = quiet::violations(&Vec::from_iter((0..members.len()).map(samples)), idle_clients)?;
+        found = broken
+            .into_iter()
+            .map(|broken| Finding::new(Rule::NotQuiet, broken))
+            .chain(check_retries(from).err())
+            .collect();
         if found.is_empty() {
             break;
         }

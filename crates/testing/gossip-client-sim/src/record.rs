@@ -22,7 +22,7 @@ pub(crate) fn guard_name(worker: usize) -> String {
     format!("w{worker}-guard")
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Record {
     pub(crate) calls: Vec<Call>,
     pub(crate) holds: Vec<Hold>,
@@ -30,6 +30,8 @@ pub(crate) struct Record {
     pub(crate) lock_calls: Vec<LockCall>,
     pub(crate) stub_writes: Vec<StubWrite>,
     pub(crate) stub_watches: Vec<StubWatch>,
+    pub(crate) stub_reads: Vec<StubRead>,
+    pub(crate) slow_streams: Vec<SlowStream>,
 }
 
 /// An element of the record.
@@ -53,10 +55,10 @@ macro_rules! events {
 }
 
 events!(Host::Worker, worker: Call, Hold, Watch, LockCall);
-events!(Host::Node, node: StubWrite, StubWatch);
+events!(Host::Node, node: StubWrite, StubWatch, StubRead, SlowStream);
 
 /// A mutation, with all the attempts that the client makes for it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) worker: usize,
     pub(crate) op_id: u128,
@@ -67,7 +69,7 @@ pub(crate) struct Call {
     pub(crate) end: Option<CallEnd>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct CallEnd {
     pub(crate) at: Millis,
     pub(crate) outcome: Result<Answer, Error>,
@@ -77,7 +79,7 @@ pub(crate) struct CallEnd {
 }
 
 /// The time in which a worker relied on a guard.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Hold {
     pub(crate) worker: usize,
     pub(crate) run: String,
@@ -90,7 +92,7 @@ pub(crate) struct Hold {
     pub(crate) end: HoldEnd,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum HoldEnd {
     Lost(Lost),
     /// The worker released the lease, or dropped the guard.
@@ -100,7 +102,7 @@ pub(crate) enum HoldEnd {
     LeftToExpire(Millis),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Watch {
     pub(crate) worker: usize,
     pub(crate) run: String,
@@ -112,7 +114,7 @@ pub(crate) struct Watch {
 }
 
 /// The time in which a worker waited for a lock.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LockCall {
     pub(crate) worker: usize,
     pub(crate) lock: String,
@@ -124,7 +126,7 @@ pub(crate) struct LockCall {
 }
 
 /// A write of a plain gRPC stub, which one node must serve or forward.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct StubWrite {
     pub(crate) node: usize,
     pub(crate) op_id: u128,
@@ -133,10 +135,38 @@ pub(crate) struct StubWrite {
 }
 
 /// A watch of a plain gRPC stub at one node.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct StubWatch {
     pub(crate) node: usize,
     pub(crate) run: String,
     pub(crate) from: Millis,
     pub(crate) to: Option<Millis>,
+}
+
+/// A linearizable read of a plain gRPC stub, which one node has served.
+#[derive(Clone, Debug)]
+pub(crate) struct StubRead {
+    pub(crate) node: usize,
+    pub(crate) from: Millis,
+    /// The newest entry that any node had applied before, and the newest one that the response includes.
+    pub(crate) newest: u64,
+    pub(crate) seen: u64,
+}
+
+/// A stream that its client has read late, and that ended without an error.
+#[derive(Clone, Debug)]
+pub(crate) struct SlowStream {
+    pub(crate) node: usize,
+    pub(crate) from: Millis,
+    pub(crate) content: Content,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Content {
+    /// The log index of each change, and whether the last one ended the run.
+    Watch { changes: Vec<u64>, has_end: bool, node_may_have_stopped: bool },
+    /// The number of requests, and the ids of the responses.
+    Pipeline { requests: u64, responses: Vec<u64> },
+    /// The newest entry that any node had applied before, and the newest one in the backup.
+    Backup { newest: u64, index: Result<u64, String> },
 }

@@ -46,7 +46,7 @@ impl Summary {
     pub(crate) fn of(outcome: &Outcome) -> Self {
         let verdict = &outcome.verdict;
         let mut rules = BTreeSet::new();
-        let first_of_each = outcome.findings.iter().filter(|finding| rules.insert(finding.rule_name()));
+        let first_of_each = outcome.findings.iter().filter(|finding| rules.insert(finding.id.name()));
         let mut violations: Vec<String> = first_of_each.map(describe).collect();
         if violations.is_empty() && verdict.validity == Validity::False {
             violations.push("the history checker has failed the run; see the report".into());
@@ -72,7 +72,7 @@ impl Summary {
 }
 
 fn describe(finding: &Finding) -> String {
-    format!("{}: {:.LONGEST_LINE$}", finding.rule_name(), finding.to_string())
+    format!("{}: {:.LONGEST_LINE$} [{:?}]", finding.id.name(), finding.to_string(), finding.rule)
 }
 
 /// Every fault, log line, log entry, call, guard, watch and violation, in the order of their start.
@@ -81,7 +81,8 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
         items.iter().map(|item| (item.start(), format!("{item:?}")))
     }
     let Outcome { description, evidence, traffic, .. } = outcome;
-    let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches } = &evidence.record;
+    let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches, stub_reads, slow_streams } =
+        &evidence.record;
     let mut lines = vec![(0, description.clone())];
     for step in outcome.history.iter().filter(|op| !op.is_client()) {
         let error = step.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
@@ -95,6 +96,8 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
     lines.extend(events(lock_calls));
     lines.extend(events(stub_writes));
     lines.extend(events(stub_watches));
+    lines.extend(events(stub_reads));
+    lines.extend(events(slow_streams));
     lines.extend(outcome.findings.iter().map(|finding| (finding.time, format!("VIOLATION {}", describe(finding)))));
     lines.push((evidence.end, format!("the hash of all packets is {traffic:016x}")));
     lines.sort_by_key(|(at, _)| *at);

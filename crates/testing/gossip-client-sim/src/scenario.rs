@@ -80,7 +80,7 @@ pub(crate) struct Scenario {
     /// Whether the nodes forward writes without a header.
     pub(crate) forwards: bool,
     snapshot_entries: u64,
-    mutant: Option<String>,
+    pub(crate) mutant: Option<String>,
 }
 
 impl Scenario {

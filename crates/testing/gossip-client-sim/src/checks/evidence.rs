@@ -1,5 +1,6 @@
 //! The input of the checks, and the bounds that they share.
 
+use gossip_check::bounds::{self, Bound};
 use gossip_core::coordination::answer::Grant;
 use gossip_core::coordination::{Answer, Op};
 use gossip_harness::contract;
@@ -7,20 +8,15 @@ use gossip_harness::contract;
 use crate::record::{Event, Record};
 use crate::world::findings::{Checked, Finding};
 use crate::world::log::{Entry, Log};
-use crate::world::outages::Conditions;
-use crate::world::time::Millis;
+use crate::world::rules::Excuse;
+use crate::world::time::{Millis, millis};
+use crate::world::timeline::Step;
 
-/// Guarantees A1 and A3: while the cluster serves, a response or a change arrives within this time.
-pub(super) const PROMPT: Millis = 3_000;
-/// The time for a connection, a redirect and a commit.
-pub(super) const ROUND_TRIPS: Millis = 300;
-/// The timeout of one attempt.
-pub(super) const ATTEMPT: Millis = 1_000;
-
+#[derive(Clone)]
 pub(crate) struct Evidence {
     pub(crate) record: Record,
     pub(crate) log: Log,
-    pub(crate) conditions: Conditions,
+    pub(crate) timeline: Vec<Step>,
     pub(crate) fence_floor: u64,
     pub(crate) end: Millis,
     /// Whether all phases ran. Otherwise the record lacks the holds and watches that were in progress.
@@ -47,21 +43,20 @@ impl Evidence {
     }
 }
 
+/// The bound of A1 without faults. While the cluster serves, a client notices any change within this time.
+pub(super) fn write_bound() -> Millis {
+    millis(Bound::Write.base())
+}
+
+/// The time for one attempt that times out, and one that succeeds.
+pub(super) fn two_attempts() -> Millis {
+    millis(bounds::Excuse::SilentNode.length()) + Excuse::RoundTrips.amount()
+}
+
 /// Checks each item, and adds the first one that fails to its finding.
 pub(super) fn for_each<T: Event>(items: &[T], mut check: impl FnMut(&T) -> Checked) -> Checked {
     items.iter().try_for_each(|item| {
         let describe = |finding: Finding| Finding { message: format!("{}: {item:?}", finding.message), ..finding };
         check(item).map_err(|finding| describe(finding).at(item.start(), item.host()))
     })
-}
-
-/// When the lease from this grant or renewal expires, unless it is renewed or the leader changes.
-pub(super) fn expiry(entry: &Entry) -> Option<Millis> {
-    match entry.command.op {
-        Op::Acquire { lease_ms, .. }
-        | Op::Claim { lease_ms, .. }
-        | Op::Lock { lease_ms, .. }
-        | Op::Renew { lease_ms, .. } => Some(entry.at + lease_ms),
-        _ => None,
-    }
 }

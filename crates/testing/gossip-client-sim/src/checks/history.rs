@@ -3,17 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_check::guarantees::Invariant::S5;
 use gossip_check::history::{self, Op as Line, OpType, Process, Value};
 use gossip_check::service::Request;
 use gossip_core::coordination::{Answer, Command, Op};
 use gossip_sim::convert;
 
 use super::evidence::Evidence;
+use super::outages::Conditions;
 use crate::record::{Call, CallEnd, Hold, RECORDED_TENANT};
-use crate::world::findings::Finding;
+use crate::world::findings::{Checked, Finding};
 use crate::world::hosts::Host;
+use crate::world::log::Attempts;
 use crate::world::nodes;
+use crate::world::rules::Rule;
 use crate::world::time::{Millis, nanos};
 
 fn number(number: u64) -> Value {
@@ -30,7 +32,8 @@ struct Builder {
 }
 
 /// Adds the workers' calls to `lines`.
-pub(super) fn build(Evidence { record, log, fence_floor, .. }: &Evidence, lines: Vec<Line>) -> Vec<Line> {
+pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
+    let Evidence { record, log, fence_floor, .. } = evidence;
     let mut builder = Builder { lines, ..Builder::default() };
     let successes = record.calls.iter().filter_map(|call| call.end.as_ref()).filter(|end| end.outcome.is_ok());
     let heard: BTreeSet<u64> = successes.filter_map(|end| Some(end.place?.effect_index)).collect();
@@ -40,16 +43,8 @@ pub(super) fn build(Evidence { record, log, fence_floor, .. }: &Evidence, lines:
         builder.unheard.entry(entry.command.op_id.0).or_default().push(effect);
     }
     record.calls.iter().for_each(|call| builder.add_call(call));
-    let recorded: BTreeSet<u128> = record.calls.iter().map(|call| call.op_id).collect();
-    for (op_id, attempts) in log.attempts.iter().filter(|(op_id, _)| !recorded.contains(op_id)) {
-        if attempts.command.tenant.as_str() != RECORDED_TENANT {
-            continue;
-        }
-        if !is_of_guard(&attempts.command) {
-            let finding = Finding::new(S5, format!("no worker used the op id of {:?}", attempts.command));
-            Finding { time: attempts.received[0], ..finding }.report();
-        }
-        builder.invoke(attempts.received[0], *op_id, &convert::request(&attempts.command), 0);
+    for Attempts { command, received, .. } in unrecorded(evidence) {
+        builder.invoke(received[0], command.op_id.0, &convert::request(command), 0);
     }
     let of_guards = record.holds.iter().filter(|hold| hold.lease.worker.ends_with("-guard"));
     of_guards.for_each(|hold| builder.add_section(hold));
@@ -63,6 +58,20 @@ pub(super) fn build(Evidence { record, log, fence_floor, .. }: &Evidence, lines:
     }
     history::number(&mut builder.lines);
     builder.lines
+}
+
+/// The requests of the recorded tenant that belong to no call of a worker.
+fn unrecorded(Evidence { record, log, .. }: &Evidence) -> impl Iterator<Item = &Attempts> {
+    let recorded: BTreeSet<u128> = record.calls.iter().map(|call| call.op_id).collect();
+    let of_tenant = log.attempts.values().filter(|attempts| attempts.command.tenant.as_str() == RECORDED_TENANT);
+    of_tenant.filter(move |attempts| !recorded.contains(&attempts.command.op_id.0))
+}
+
+/// Only a guard may send a request under an op id of its own.
+pub(super) fn check_op_ids(evidence: &Evidence, _: &Conditions<'_>) -> Checked {
+    let Some(attempts) = unrecorded(evidence).find(|attempts| !is_of_guard(&attempts.command)) else { return Ok(()) };
+    let finding = Finding::new(Rule::UnknownOpId, format!("no worker used the op id of {:?}", attempts.command));
+    Err(Finding { time: attempts.received[0], ..finding })
 }
 
 /// The node or worker that the last of these operations names.

@@ -1,18 +1,24 @@
 //! Checks the leases that the client library manages: those of guards, locks and pools.
 
-use gossip_check::guarantees::Invariant::S1;
 use gossip_client::{LeaseRef, Lost};
 use gossip_core::coordination::{Answer, Op};
 
-use super::evidence::{ATTEMPT, Evidence, PROMPT, ROUND_TRIPS, expiry, for_each};
+use super::evidence::{Evidence, for_each, two_attempts, write_bound};
+use super::outages::{Conditions, Outages};
 use crate::record::{Hold, HoldEnd, guard_name};
 use crate::world::findings::{Checked, count, ensure};
 use crate::world::hosts::{Host, WORKERS};
 use crate::world::log::{Entry, Log};
+use crate::world::rules::{Excuse, Exemption, Rule};
 use crate::world::time::{Millis, TICK};
 
+/// By default, a guard warns its holder this percentage of the lease before its end.
+const NOTICE_PERCENT: u64 = 10;
+/// The manual promises that a guard survives an outage of this percentage of its lease.
+const SURVIVED_PERCENT: u64 = 45;
+
 /// The entries that granted this lease, or are writes under it.
-fn entries_of<'a>(lease: &LeaseRef, log: &'a Log) -> Vec<&'a Entry> {
+pub(crate) fn entries_of<'a>(lease: &LeaseRef, log: &'a Log) -> Vec<&'a Entry> {
     let is_under = |entry: &&Entry| {
         let named = match &entry.outcome {
             Ok(Answer::Granted(grant)) => Some((&grant.shard, &grant.worker, grant.fence)),
@@ -25,60 +31,64 @@ fn entries_of<'a>(lease: &LeaseRef, log: &'a Log) -> Vec<&'a Entry> {
     log.entries.values().filter(is_under).collect()
 }
 
-pub(super) fn check_holds(evidence: &Evidence) -> Checked {
+pub(super) fn check_holds(evidence: &Evidence, conditions: &Conditions<'_>) -> Checked {
     for_each(&evidence.record.holds, |hold| {
         let entries = entries_of(&hold.lease, &evidence.log);
         check_reliance(hold, &entries)?;
-        check_guard(hold, &entries, evidence)
+        check_guard(hold, &entries, evidence, &conditions.service[hold.worker])
     })
 }
 
 fn check_reliance(hold: &Hold, entries: &[&Entry]) -> Checked {
     let effects = || entries.iter().copied().filter(|entry| entry.took_effect);
-    let expiry = effects().filter(|entry| entry.at <= hold.to).filter_map(expiry).max().unwrap_or(0);
+    let expiry = effects().filter(|entry| entry.at <= hold.to).filter_map(Entry::expiry).max().unwrap_or(0);
     let release = effects().find(|entry| matches!(entry.command.op, Op::Release { .. })).map(|entry| entry.at);
     let end = release.map_or(expiry, |release| release.min(expiry));
-    ensure(hold.from < hold.believed_until, "guard", || "it was returned after its lease had ended".into())?;
-    ensure(hold.to <= end, S1, || format!("the shard may be free from {end} ms"))
+    ensure(hold.from < hold.believed_until, Rule::GuardStartsExpired, || {
+        "it was returned after its lease had ended".into()
+    })?;
+    ensure(hold.to <= end, Rule::HoldOutlastsLease, || format!("the shard may be free from {end} ms"))
 }
 
-fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, conditions, end, .. }: &Evidence) -> Checked {
-    let outages = &conditions.service[hold.worker];
+fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, end, .. }: &Evidence, outages: &Outages) -> Checked {
     let writes = || entries.iter();
     let renewals = || writes().filter(|entry| matches!(entry.command.op, Op::Renew { .. }));
 
     if let Some(rejected) = renewals().find(|entry| entry.outcome.is_err()) {
         let served = outages.longest_service(rejected.at, hold.to);
-        ensure(served <= ATTEMPT + ROUND_TRIPS, "guard", || format!("it ignored a rejection at {} ms", rejected.at))?;
+        ensure(served <= two_attempts(), Rule::GuardIgnoresRejection, || {
+            format!("it ignored a rejection at {} ms", rejected.at)
+        })?;
     }
 
-    // The notice is a tenth of the lease. Half of it allows for late timers.
-    let warning = hold.believed_until.saturating_sub(hold.length / 20).max(hold.from + TICK);
-    ensure(hold.to <= warning, "guard", || format!("it had not warned its holder by {warning} ms"))?;
+    let share_of_lease = |percent| hold.length * percent / 100;
+    let planned_warning = hold.believed_until.saturating_sub(share_of_lease(NOTICE_PERCENT));
+    let warning = (planned_warning + share_of_lease(Excuse::LateWarning.amount())).max(hold.from + TICK);
+    ensure(hold.to <= warning, Rule::GuardWarnsLate, || format!("it had not warned its holder by {warning} ms"))?;
 
+    let released_by = hold.to + write_bound();
     match hold.end {
         HoldEnd::Lost(Lost::Unconfirmed | Lost::Finished) => {
             let outage = outages.span(hold.to.saturating_sub(hold.length), hold.to);
-            let is_excused = outage + ROUND_TRIPS > hold.length * 45 / 100;
-            ensure(is_excused, "guard", || format!("it lost its lease in an outage of only {outage} ms"))
+            let is_excused = outage + Excuse::RoundTrips.amount() > share_of_lease(SURVIVED_PERCENT);
+            ensure(is_excused, Rule::GuardLosesLease, || format!("it lost its lease in an outage of only {outage} ms"))
         }
         HoldEnd::Lost(Lost::Refused(_)) => {
             let is_rejected = writes().any(|entry| entry.outcome.is_err() && entry.at <= hold.to);
-            ensure(is_rejected, "guard", || "it reports a rejection that never happened".into())
+            ensure(is_rejected, Rule::GuardInventsRejection, || "it reports a rejection that never happened".into())
         }
-        HoldEnd::GivenUp if hold.to + PROMPT <= *end && outages.is_clear_before(hold.to + PROMPT, PROMPT) => {
+        HoldEnd::GivenUp if released_by <= *end && outages.is_clear_before(released_by, write_bound()) => {
             let is_released = writes().any(|entry| matches!(entry.command.op, Op::Release { .. }));
-            ensure(is_released, "guard", || "it did not release its lease".into())?;
-            let is_renewed =
-                renewals().any(|entry| log.attempts[&entry.command.op_id.0].received[0] > hold.to + PROMPT);
-            ensure(!is_renewed, "guard", || "it renews a lease that was given up".into())
+            ensure(is_released, Rule::GuardKeepsLease, || "it did not release its lease".into())?;
+            let is_renewed = renewals().any(|entry| log.attempts[&entry.command.op_id.0].received[0] > released_by);
+            ensure(!is_renewed, Rule::GuardKeepsRenewing, || "it renews a lease that was given up".into())
         }
         HoldEnd::GivenUp | HoldEnd::Completed | HoldEnd::LeftToExpire(_) => Ok(()),
     }
 }
 
 /// While the cluster serves, no lease stays without a holder for long, even if its call was cancelled or had failed.
-pub(super) fn check_orphans(evidence: &Evidence) -> Checked {
+pub(super) fn check_orphans(evidence: &Evidence, conditions: &Conditions<'_>) -> Checked {
     if !evidence.is_complete {
         return Ok(());
     }
@@ -89,11 +99,13 @@ pub(super) fn check_orphans(evidence: &Evidence) -> Checked {
         let end = end_of(&lease, entry, evidence);
         let hold = evidence.record.holds.iter().find(|hold| hold.lease == lease);
         count("grants that no caller received", hold.is_none().into());
-        let before = entry.at..hold.map_or(end, |hold| hold.from);
-        let after = hold.filter(|hold| !matches!(hold.end, HoldEnd::LeftToExpire(_))).map(|hold| hold.to..end);
-        for period in [before].into_iter().chain(after) {
-            let served = evidence.conditions.service[worker].longest_service(period.start, period.end);
-            ensure(served <= PROMPT, "orphan", || {
+
+        let is_left = |hold: &&Hold| Exemption::LeftToExpire.applies(matches!(hold.end, HoldEnd::LeftToExpire(_)));
+        let before = (Rule::GrantWithoutHolder, entry.at..hold.map_or(end, |hold| hold.from));
+        let after = hold.filter(|hold| !is_left(hold)).map(|hold| (Rule::LeaseAfterHolder, hold.to..end));
+        for (rule, period) in [before].into_iter().chain(after) {
+            let served = conditions.service[worker].longest_service(period.start, period.end);
+            ensure(served <= write_bound(), rule, || {
                 format!("a lease had no holder in {period:?}, although the cluster served for {served} ms: {lease:?}")
             })
             .map_err(|finding| finding.at(period.start, Host::Worker(worker)))?;

@@ -1,52 +1,94 @@
-//! Checks the writes and watches of plain gRPC stubs.
+//! Checks the writes, reads and streams of plain gRPC stubs.
 
 use std::collections::BTreeMap;
 
-use gossip_check::guarantees::Invariant::{A3, S8};
+use gossip_check::bounds::Bound;
 
-use super::evidence::{ATTEMPT, Evidence, PROMPT, ROUND_TRIPS, for_each};
-use crate::world::findings::{Checked, ensure};
+use super::evidence::{Evidence, for_each, two_attempts, write_bound};
+use super::health::Observer;
+use super::outages::Conditions;
+use crate::record::Content;
+use crate::world::findings::{Checked, Finding, count, ensure};
+use crate::world::rules::{Excuse, Exemption, Rule};
 
 /// A node that serves also forwards promptly, and its response agrees with the log.
-pub(super) fn check_writes(evidence: &Evidence) -> Checked {
+pub(super) fn check_writes(evidence: &Evidence, conditions: &Conditions<'_>) -> Checked {
     let logged: BTreeMap<u128, bool> =
         evidence.own_entries().map(|entry| (entry.command.op_id.0, entry.took_effect)).collect();
 
     for_each(&evidence.record.stub_writes, |write| {
-        let outages = &evidence.conditions.through_node[write.node];
+        let outages = &conditions.through_node[write.node];
         let ended = write.end.as_ref().map_or(evidence.end, |(at, _)| *at);
         let served = outages.longest_service(write.from, ended);
-        ensure(served <= ATTEMPT + ROUND_TRIPS, "forward", || {
+        ensure(served <= two_attempts(), Rule::StubWriteHangs, || {
             format!("a write hung while its node served for {served} ms")
         })?;
 
         let took_effect = logged.get(&write.op_id).copied();
         match &write.end {
             None => Ok(()),
-            Some((_, Ok(()))) => {
-                ensure(took_effect == Some(true), S8, || "a write succeeded, but not in the log".into())
-            }
+            Some((_, Ok(()))) => ensure(took_effect == Some(true), Rule::SuccessNotInLog, || {
+                "a write succeeded, but not in the log".into()
+            }),
             Some((_, Err(error))) if matches!(&error.reason[..], "RUN_EXISTS" | "LIMIT_EXCEEDED") => {
-                ensure(took_effect == Some(false), S8, || "a write was rejected, but not in the log".into())
+                ensure(took_effect == Some(false), Rule::RejectionNotInLog, || {
+                    "a write was rejected, but not in the log".into()
+                })
             }
             Some((_, Err(error))) => {
-                ensure(!(error.definite && took_effect.is_some()), "forward", || {
+                ensure(!(error.definite && took_effect.is_some()), Rule::DefiniteErrorInLog, || {
                     "the error is definite, but the write is in the log".into()
                 })?;
+
                 // A fault is recorded at the end of its step.
-                let had_fault = !outages.is_clear_before(ended + ROUND_TRIPS, PROMPT + ROUND_TRIPS);
-                ensure(had_fault, "forward", || "a write failed although its node served".into())
+                let margin = Excuse::RoundTrips.amount();
+                let had_fault = !outages.is_clear_before(ended + margin, write_bound() + margin);
+                let met_transfer = !conditions.no_transfer.is_clear_before(ended, ended - write.from);
+                ensure(had_fault || met_transfer, Rule::StubWriteFails, || {
+                    "a write failed although its node served".into()
+                })
             }
         }
     })
 }
 
 /// A watch ends soon after its run.
-pub(super) fn check_watches(evidence: &Evidence) -> Checked {
+pub(super) fn check_watches(evidence: &Evidence, conditions: &Conditions<'_>) -> Checked {
     for_each(&evidence.record.stub_watches, |watch| {
         let Some(cancelled) = evidence.cancelled_at(&watch.run) else { return Ok(()) };
-        let outages = &evidence.conditions.through_node[watch.node];
-        let served = outages.longest_service(cancelled.max(watch.from), watch.to.unwrap_or(evidence.end));
-        ensure(served <= PROMPT, A3, || format!("a watch missed the end of its run at {cancelled} ms"))
+        let due = cancelled.max(watch.from);
+        let ended = watch.to.unwrap_or(evidence.end);
+
+        let Some(lateness) = conditions.health.lateness(Bound::Wait, Observer::Stub(watch.node), due, ended) else {
+            return Ok(());
+        };
+        Err(Finding::new(Rule::LateEndOfWatch, format!("a watch missed the end of its run although {lateness}")))
     })
+}
+
+pub(super) fn check_reads(evidence: &Evidence, _: &Conditions<'_>) -> Checked {
+    count("reads of stubs", evidence.record.stub_reads.len());
+    for_each(&evidence.record.stub_reads, |read| check_freshness(read.seen, read.newest))
+}
+
+/// Nothing may be missing from a stream that ends without an error.
+pub(super) fn check_slow_streams(evidence: &Evidence, _: &Conditions<'_>) -> Checked {
+    for_each(&evidence.record.slow_streams, |stream| match &stream.content {
+        Content::Watch { changes, has_end, node_may_have_stopped } => {
+            ensure(changes.is_sorted_by(|a, b| a < b), Rule::SlowWatchGoesBack, || "a watch went back".into())?;
+            let may_end = *has_end || Exemption::StoppingNode.applies(*node_may_have_stopped);
+            ensure(may_end, Rule::SlowWatchEndsEarly, || "a watch ended before its run".into())
+        }
+        Content::Pipeline { requests, responses } => {
+            let is_complete = responses.iter().copied().eq(0..*requests);
+            ensure(is_complete, Rule::PipelineMissesResponse, || "a pipeline did not answer each request once".into())
+        }
+        Content::Backup { newest, index: Ok(index) } => check_freshness(*index, *newest),
+        Content::Backup { index: Err(_), .. } => Err(Finding::new(Rule::BackupUnreadable, "a backup cannot be read")),
+    })
+}
+
+/// A linearizable read includes every entry that any node had applied before.
+fn check_freshness(seen: u64, newest: u64) -> Checked {
+    ensure(seen >= newest, Rule::StaleRead, || format!("it read entry {seen} after entry {newest}"))
 }

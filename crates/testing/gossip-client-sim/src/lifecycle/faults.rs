@@ -10,19 +10,14 @@ use crate::world::findings::{Checked, count, ensure};
 use crate::world::log::LOG;
 use crate::world::nodes::{self, Membership, Node};
 use crate::world::random::{chance, index, pick, sample, within};
+use crate::world::rules::{Excuse, Rule};
 use crate::world::time::{Millis, now, sleep, sleep_until, wait_for};
 
-/// The time in which a connected majority must have a leader. It includes the nodes' start and a dead connection.
-const ELECTION_LIMIT: Millis = 8_000;
 /// The cluster is idle once it has applied no command for this long. Guards may renew for longer than the limit.
 const IDLE: Millis = 500;
 const IDLE_LIMIT: Millis = 4_000;
-/// After a fault, a client asks for the members again within this time. Its pause has grown for as long as the fault.
-const CLIENT_RETRY: Millis = 4_000;
-/// The same if its connection may be dead, which only its keepalive reveals.
-const CLIENT_KEEPALIVE: Millis = 11_000;
 
-pub(super) struct Faults<'a> {
+pub(crate) struct Faults<'a> {
     shared: &'a Shared,
     nemesis: Nemesis<'a>,
     /// The members before each step with a fault, and until when a client may know no others.
@@ -30,7 +25,7 @@ pub(super) struct Faults<'a> {
 }
 
 impl<'a> Faults<'a> {
-    pub(super) fn new(shared: &'a Shared, nemesis: Nemesis<'a>) -> Self {
+    pub(crate) fn new(shared: &'a Shared, nemesis: Nemesis<'a>) -> Self {
         Faults { shared, nemesis, known_to_clients: Vec::new() }
     }
 
@@ -67,7 +62,7 @@ impl<'a> Faults<'a> {
     }
 
     /// The manual asks the operator to let clients reconnect before the last node that they know is removed.
-    pub(super) async fn await_clients_before_removing(&self, node: usize) {
+    pub(crate) async fn await_clients_before_removing(&self, node: usize) {
         let remaining = others(node);
         for (known, until) in &self.known_to_clients {
             if !known.iter().any(|known| remaining.contains(known)) {
@@ -99,11 +94,9 @@ impl<'a> Faults<'a> {
             return;
         }
         let (begin, end) = draw(&running);
-        let delay = if end == Action::StopClientFault { CLIENT_KEEPALIVE } else { CLIENT_RETRY };
         self.nemesis.step(begin).await;
         sleep(within(50, pick(&[600, 2_500]))).await;
-        self.nemesis.step(end).await;
-        self.known_to_clients.push((known_to_clients, now() + delay));
+        self.end_fault(end, known_to_clients).await;
 
         // A node that is being removed keeps its service, which restarts it unless it has exited by itself.
         for node in running.into_iter().filter(|node| !nodes::is_up(*node)) {
@@ -111,6 +104,13 @@ impl<'a> Faults<'a> {
                 nodes::with(node, Node::start);
             }
         }
+    }
+
+    /// Ends a fault, during which the clients may have learned of no other nodes.
+    pub(crate) async fn end_fault(&mut self, end: Action, known_to_clients: Vec<usize>) {
+        let delay = if end == Action::StopClientFault { Excuse::ClientKeepalive } else { Excuse::ClientRetry };
+        self.nemesis.step(end).await;
+        self.known_to_clients.push((known_to_clients, now() + delay.amount()));
     }
 
     /// Stops one node while a step checks the others, and then starts it again.
@@ -122,9 +122,10 @@ impl<'a> Faults<'a> {
     }
 }
 
-pub(super) async fn await_leader(who: impl FnOnce() -> String) -> Checked {
-    let has_leader = wait_for(ELECTION_LIMIT, || nodes::leader().is_some()).await;
-    ensure(has_leader, "lifecycle", || format!("{} had no leader for {ELECTION_LIMIT} ms", who()))
+pub(crate) async fn await_leader(who: impl FnOnce() -> String) -> Checked {
+    let limit = Excuse::Election.amount();
+    let has_leader = wait_for(limit, || nodes::leader().is_some()).await;
+    ensure(has_leader, Rule::NoLeader, || format!("{} had no leader for {limit} ms", who()))
 }
 
 async fn await_idle_log() -> bool {

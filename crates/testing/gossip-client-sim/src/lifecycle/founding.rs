@@ -17,6 +17,7 @@ use crate::scenario::{DATA, peers_flag};
 use crate::world::findings::{count, ensure};
 use crate::world::nodes::{self, Flags, Node};
 use crate::world::random::{chance, pick, sample, within};
+use crate::world::rules::Rule;
 use crate::world::time::{now, sleep};
 
 const TENANT: &str = "backups";
@@ -82,12 +83,16 @@ impl Origin {
         gossipctl::await_members().await?;
 
         let Some((_, run)) = &self.backup else { return Ok(()) };
-        let read = gossipctl::client()?.for_tenant(TENANT).get_run(run, Consistency::Linearizable).await;
-        Ok(ensure(read.is_ok(), "lifecycle", || format!("the restored cluster lacks {run}: {read:?}"))?)
+        check_restored(run).await
     }
 }
 
-async fn take_backup() -> Result<(Backup, String)> {
+pub(crate) async fn check_restored(run: &str) -> Result<()> {
+    let read = gossipctl::client()?.for_tenant(TENANT).get_run(run, Consistency::Linearizable).await;
+    Ok(ensure(read.is_ok(), Rule::RestoreLosesRun, || format!("the restored cluster lacks {run}: {read:?}"))?)
+}
+
+pub(crate) async fn take_backup() -> Result<(Backup, String)> {
     let run = format!("before-{}", now());
     gossipctl::repeat(&format!("--tenant {TENANT} run create {run}")).await?;
 

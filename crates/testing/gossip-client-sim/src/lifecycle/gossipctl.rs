@@ -1,20 +1,18 @@
 //! Runs the real `gossipctl`, with the current members as its endpoints.
 
+use std::cell::Cell;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use gossip_client::{Client, Options};
 
-use crate::nemesis::members::{await_voters, retry};
+use crate::nemesis::members::{self, retry};
 use crate::scenario::parse;
 use crate::world::findings::{Checked, ensure};
 use crate::world::nodes;
-use crate::world::time::Millis;
+use crate::world::rules::{Excuse, Rule};
 
-/// A step must finish within this time, which includes its fault.
-pub(super) const STEP_LIMIT: Millis = 30_000;
-
-pub(super) fn client() -> Result<Client> {
+pub(crate) fn client() -> Result<Client> {
     Ok(Client::lazy(nodes::addresses(&nodes::cluster()), Options::default())?)
 }
 
@@ -33,20 +31,29 @@ pub(super) async fn run(command: &str) -> (bool, String) {
 }
 
 /// Repeats a command until it succeeds, as the manual advises.
-pub(super) async fn repeat(command: &str) -> Checked {
-    let has_succeeded = retry(STEP_LIMIT, async || run(command).await.0.then_some(())).await;
-    ensure(has_succeeded, "lifecycle", || format!("`gossipctl {command}` keeps failing"))
+pub(crate) async fn repeat(command: &str) -> Checked {
+    repeat_after(command, || {}).await
+}
+
+/// The same for a command that needs `prepare` before each further attempt.
+pub(super) async fn repeat_after(command: &str, prepare: impl Fn()) -> Checked {
+    let is_repeated = Cell::new(false);
+    let attempt = async || {
+        if is_repeated.replace(true) {
+            prepare();
+        }
+        run(command).await.0.then_some(())
+    };
+    let has_succeeded = retry(Excuse::Step.amount(), attempt).await;
+    ensure(has_succeeded, Rule::CommandKeepsFailing, || format!("`gossipctl {command}` keeps failing"))
 }
 
 /// Waits until the leader lists every member as a voter.
 pub(super) async fn await_promotions() -> Result<()> {
-    let are_voters = await_voters(&client()?, STEP_LIMIT).await;
-    Ok(ensure(are_voters, "lifecycle", || "the cluster has no leader, or a member does not vote".into())?)
+    Ok(members::await_promotions(&client()?, Excuse::Step.amount()).await?)
 }
 
 /// Waits until every member is ready, and votes.
-pub(super) async fn await_members() -> Result<()> {
-    await_promotions().await?;
-    let are_ready = retry(STEP_LIMIT, async || nodes::cluster().into_iter().all(nodes::is_ready).then_some(())).await;
-    Ok(ensure(are_ready, "lifecycle", || "a member is not ready".into())?)
+pub(crate) async fn await_members() -> Result<()> {
+    Ok(members::await_service(&client()?, Excuse::Step.amount()).await?)
 }

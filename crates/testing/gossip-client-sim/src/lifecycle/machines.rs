@@ -6,7 +6,7 @@ use crate::world::nodes::{self, Membership, Node};
 
 /// The spare machines that still have a node's folder and flags.
 #[derive(Debug, Default)]
-pub(super) struct OldFolders {
+pub(crate) struct OldFolders {
     machines: BTreeSet<usize>,
     /// The subset whose cluster was stopped, and that have not booted since.
     of_earlier_cluster: BTreeSet<usize>,

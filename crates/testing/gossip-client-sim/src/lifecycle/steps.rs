@@ -1,25 +1,21 @@
 //! The maintenance operations on a running cluster, such as adding, removing and replacing nodes.
 
-use std::cell::Cell;
-
 use anyhow::Result;
 use gossip_client::OpId;
 use gossip_harness::schedule::{LinkFault, node_name};
 
 use super::faults::{Faults, await_leader};
-use super::gossipctl::{self, STEP_LIMIT};
+use super::gossipctl;
 use super::machines::{OldFolders, running_old_node};
 use crate::nemesis::members::{others, retry, start_joining};
 use crate::world::findings::{Checked, count, ensure};
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, Membership, Node};
 use crate::world::random::{chance, pick, sample, within};
-use crate::world::sockets::DETECTION;
-use crate::world::time::{Millis, sleep, wait_for};
+use crate::world::rules::{Excuse, Rule};
+use crate::world::time::{sleep, wait_for};
 
 const MOST_MEMBERS: usize = 5;
-/// The time in which a removed node exits, and in which `status` notices that all is well.
-const NOTICE: Millis = 8_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -98,7 +94,7 @@ fn pick_member() -> usize {
 }
 
 /// Adds a machine. It may still run an old node under the same name.
-async fn grow() -> Result<()> {
+pub(crate) async fn grow() -> Result<()> {
     let members = nodes::cluster();
     let unused: Vec<usize> = nodes::all().filter(|node| !members.contains(node)).collect();
     let node = running_old_node().filter(|_| chance(50)).unwrap_or_else(|| pick(&unused));
@@ -124,15 +120,15 @@ async fn grow() -> Result<()> {
     Ok(gossipctl::repeat(&add).await?)
 }
 
-async fn remove(node: usize) -> Result<()> {
+pub(crate) async fn remove(node: usize) -> Result<()> {
     nodes::with(node, |node| node.membership = Membership::Leaving);
     Ok(gossipctl::repeat(&format!("--op-id {} remove {}", OpId::random(), node_name(node))).await?)
 }
 
-async fn await_exit(node: usize, old_folders: &mut OldFolders) -> Checked {
-    let has_exited = wait_for(NOTICE, || !nodes::is_up(node)).await;
+pub(crate) async fn await_exit(node: usize, old_folders: &mut OldFolders) -> Checked {
+    let has_exited = wait_for(Excuse::Reaction.amount(), || !nodes::is_up(node)).await;
     old_folders.retire(node);
-    ensure(has_exited, "lifecycle", || format!("{} was removed, but keeps running", node_name(node)))
+    ensure(has_exited, Rule::RemovedNodeRuns, || format!("{} was removed, but keeps running", node_name(node)))
 }
 
 /// Moves members to other machines while one is down. It may then know none of the other voters.
@@ -162,23 +158,14 @@ async fn lose_disk(faults: &mut Faults<'_>) -> Result<()> {
     }
 
     nodes::with(node, |node| node.membership = Membership::Replacing);
-    let is_repeated = Cell::new(false);
-    let replace = async || {
-        // `replace` can be repeated only until the node runs again.
-        if is_repeated.replace(true) {
-            wipe();
-        }
-        gossipctl::run(&format!("replace {}", node_name(node))).await.0.then_some(())
-    };
-    let is_replaced = faults.during(retry(STEP_LIMIT, replace)).await;
-    ensure(is_replaced, "lifecycle", || format!("{} cannot be replaced", node_name(node)))?;
+    // `replace` can be repeated only until the node runs again.
+    faults.during(gossipctl::repeat_after(&format!("replace {}", node_name(node)), wipe)).await?;
 
     // A founder that waits joins by itself. Otherwise the operator corrects `--join`, and starts the node.
     let seeds = others(node);
     let has_seed = nodes::with(node, |node| node.flags.seeds.iter().any(|seed| seeds.contains(seed)));
     if has_seed {
-        let has_decided = wait_for(NOTICE, || nodes::is_ready(node) || !nodes::is_up(node)).await;
-        ensure(has_decided, "lifecycle", || format!("{} was replaced, but does not rejoin", node_name(node)))?;
+        await_rejoin(node).await?;
     }
     if !nodes::is_ready(node) {
         nodes::kill(node);
@@ -188,8 +175,24 @@ async fn lose_disk(faults: &mut Faults<'_>) -> Result<()> {
             node.start();
         });
     }
-    nodes::with(node, |node| node.membership = Membership::Member);
+    nodes::with(node, Node::admit);
     Ok(())
+}
+
+/// Waits until a replaced node has joined, or has exited.
+pub(crate) async fn await_rejoin(node: usize) -> Checked {
+    let has_decided = wait_for(Excuse::Reaction.amount(), || nodes::is_ready(node) || !nodes::is_up(node)).await;
+    ensure(has_decided, Rule::NodeDoesNotRejoin, || format!("{} was replaced, but does not rejoin", node_name(node)))
+}
+
+async fn status_allows_stop() -> bool {
+    gossipctl::run("status").await.1.contains("one more node may stop: yes")
+}
+
+/// All members must be healthy.
+pub(crate) async fn await_allowed_stop() -> Checked {
+    let is_allowed = retry(Excuse::Reaction.amount(), async || status_allows_stop().await.then_some(())).await;
+    ensure(is_allowed, Rule::StopNotAllowed, || "all members are healthy, but `status` allows no stop".into())
 }
 
 /// Stops a node if `status` allows it. Some links between the followers may be cut, as by a wrong address.
@@ -203,14 +206,12 @@ async fn stop_one(faults: &mut Faults<'_>) -> Checked {
         LINK_FAULTS.with_borrow_mut(|faults| faults.peers.insert(link, LinkFault::Drop));
     }
 
-    let may_stop = async || gossipctl::run("status").await.1.contains("one more node may stop: yes").then_some(());
     let is_allowed = if cuts == 0 {
-        let is_allowed = retry(NOTICE, may_stop).await;
-        ensure(is_allowed, "lifecycle", || "all members are healthy, but `status` allows no stop".into())?;
-        is_allowed
+        await_allowed_stop().await?;
+        true
     } else {
-        sleep(DETECTION + 500).await;
-        may_stop().await.is_some()
+        sleep(Excuse::DeadConnection.amount() + 500).await;
+        status_allows_stop().await
     };
 
     count("lifecycle: stops that status refused", (!is_allowed).into());

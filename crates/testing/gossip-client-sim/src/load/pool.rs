@@ -9,19 +9,19 @@ use crate::record::{HoldEnd, guard_name};
 use crate::scenario::Extra;
 use crate::world::findings::{count, violation};
 use crate::world::random::pick;
+use crate::world::rules::{Excuse, Rule};
 use crate::world::time::{Millis, duration, now, sleep, wait_for};
 
-const POOL: &str = "pool";
+pub(crate) const TENANT: &str = "pools";
+pub(crate) const POOL: &str = "pool";
 const ITEMS: u8 = 4;
 const FAILING_WORKER: usize = 1;
-/// Enough for a lease to expire, and for several surveys of the failing items.
-const RECOVERY: Millis = 45_000;
 
 pub(super) async fn run(caller: &Caller) {
     if caller.shared.scenario.extra != Extra::Pool {
         return;
     }
-    let client = caller.client.for_tenant("pools");
+    let client = caller.client.for_tenant(TENANT);
     let name = format!("{}-pool", guard_name(caller.worker));
     let length = pick(&[3_000, 6_000]);
     let options = PoolOptions { lease: LeaseOptions::lease(duration(length)), capacity: None };
@@ -32,7 +32,7 @@ pub(super) async fn run(caller: &Caller) {
         match client.work_pool(POOL, &name, options, caller.shared.ended(), |item| own(caller, item, length)).await {
             Err(error) if error.is_passing() || error.kind() == Reason::RunNotFound => sleep(100).await,
             Ok(()) if caller.shared.is_over() => {}
-            outcome => return violation("pool", format!("{name} stopped: {outcome:?}")),
+            outcome => return violation(Rule::PoolStops, format!("{name} stopped: {outcome:?}")),
         }
     }
 }
@@ -61,8 +61,12 @@ async fn own(caller: &Caller, item: Item, length: Millis) {
 
 /// The faults must have ended.
 pub(crate) async fn await_recovery(shared: &Shared) {
+    let limit = Excuse::PoolRecovery.amount();
     let working = || shared.working_items.borrow().len();
-    if shared.scenario.extra == Extra::Pool && !wait_for(RECOVERY, || working() == usize::from(ITEMS)).await {
-        violation("pool", format!("{RECOVERY} ms after the faults, only {} of {ITEMS} items are running", working()));
+    if shared.scenario.extra == Extra::Pool && !wait_for(limit, || working() == usize::from(ITEMS)).await {
+        violation(
+            Rule::PoolItemsIdle,
+            format!("{limit} ms after the faults, only {} of {ITEMS} items are running", working()),
+        );
     }
 }

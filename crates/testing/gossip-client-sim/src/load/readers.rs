@@ -1,5 +1,5 @@
-//! Clients that open a stream, stop reading it, and then continue or leave. Nothing may be missing from a stream that
-//! ends without an error. The other checks notice if such a client delays others, or leaks memory.
+//! Clients that open a stream, stop reading it, and then continue or leave. The streams that end without an
+//! error are recorded. The other checks notice if such a client delays others, or leaks memory.
 
 use futures::TryStreamExt;
 use gossip_client::OpId;
@@ -13,13 +13,13 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Streaming};
 
 use super::shared::Shared;
-use crate::record::RECORDED_TENANT;
+use crate::record::{Content, RECORDED_TENANT, SlowStream};
 use crate::scenario::Extra;
-use crate::world::findings::{Checked, ensure};
+use crate::world::log::{LOG, Log};
 use crate::world::nodes;
 use crate::world::random::{chance, pick, within};
 use crate::world::stress::Stress;
-use crate::world::time::sleep;
+use crate::world::time::{now, sleep};
 
 /// The bytes that a node may send on a stream before its client reads them.
 const WINDOW: u32 = 256;
@@ -49,12 +49,13 @@ impl Source {
 }
 
 /// `read` returns `None` if its stream did not end normally.
-async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Source) -> Option<Checked>) {
+async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Source) -> Option<Content>) {
     while Stress::SlowReaders.is_on() {
         shared.rest(within(100, 2_000)).await;
         let node = pick(&nodes::cluster());
-        if let Some(Some(Err(finding))) = shared.until_over(read(shared, Source::connect(node))).await {
-            finding.on_node(node).report();
+        let from = now();
+        if let Some(Some(content)) = shared.until_over(read(shared, Source::connect(node))).await {
+            shared.record.borrow_mut().slow_streams.push(SlowStream { node, from, content });
         }
     }
 }
@@ -68,20 +69,20 @@ async fn read_late<T>(response: Response<Streaming<T>>) -> Option<Vec<T>> {
     response.into_inner().try_collect().await.ok()
 }
 
-async fn watch(shared: &Shared, source: Source) -> Option<Checked> {
+async fn watch(shared: &Shared, source: Source) -> Option<Content> {
     let run = shared.current_run.borrow().clone()?;
     let request = WatchRunRequest { tenant: RECORDED_TENANT.into(), run };
     let responses = read_late(RunServiceClient::new(source.channel.clone()).watch_run(request).await.ok()?).await?;
 
-    let changes: Vec<_> = responses.into_iter().filter_map(|response| response.run).collect();
-    let is_ordered = changes.is_sorted_by(|a, b| a.changed_at < b.changed_at);
-    let has_end = changes.last().is_some_and(|run| run.status() == RunStatus::Cancelled);
-    // The contract lets a node end a watch when it stops.
-    let may_end = has_end || source.may_have_stopped();
-    Some(ensure(is_ordered && may_end, "reader", || format!("a watch ended after the changes {changes:?}")))
+    let runs: Vec<_> = responses.into_iter().filter_map(|response| response.run).collect();
+    Some(Content::Watch {
+        changes: runs.iter().map(|run| run.changed_at).collect(),
+        has_end: runs.last().is_some_and(|run| run.status() == RunStatus::Cancelled),
+        node_may_have_stopped: source.may_have_stopped(),
+    })
 }
 
-async fn pipeline(_: &Shared, source: Source) -> Option<Checked> {
+async fn pipeline(_: &Shared, source: Source) -> Option<Content> {
     let claim = || ClaimRequest {
         tenant: "readers".into(),
         run: "absent".into(),
@@ -97,19 +98,19 @@ async fn pipeline(_: &Shared, source: Source) -> Option<Checked> {
 
     let mut ids: Vec<u64> = responses.iter().map(|response| response.id).collect();
     ids.sort_unstable();
-    Some(ensure(ids.iter().copied().eq(0..PIPELINED_CALLS), "reader", || format!("a pipeline answered only {ids:?}")))
+    Some(Content::Pipeline { requests: PIPELINED_CALLS, responses: ids })
 }
 
-async fn backup(shared: &Shared, source: Source) -> Option<Checked> {
+async fn backup(shared: &Shared, source: Source) -> Option<Content> {
     // A node makes one backup at a time, and the contract load expects its own to succeed.
     if shared.scenario.extra == Extra::Contract {
         return None;
     }
+    let newest = LOG.with_borrow(Log::newest);
     let responses =
         read_late(ClusterServiceClient::new(source.channel).backup(BackupRequest::default()).await.ok()?).await?;
 
     let mut check = gossip_common::backup::Check::default();
     responses.iter().for_each(|response| check.feed(&response.piece));
-    let error = check.end().err();
-    Some(ensure(error.is_none(), "reader", || format!("a backup cannot be read: {error:?}")))
+    Some(Content::Backup { newest, index: check.end().map(|head| head.index) })
 }

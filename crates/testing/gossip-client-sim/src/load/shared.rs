@@ -71,7 +71,7 @@ impl Shared {
     /// calls, which look like an outage of the cluster.
     pub(super) async fn rest(&self, time: Millis) {
         sleep(time).await;
-        wait_for(Millis::MAX, || !self.is_idle.get()).await;
+        wait_for(Millis::MAX, || !self.is_idle.get() || self.is_over()).await;
 
         let has_isolated_worker = || LINK_FAULTS.with_borrow(|faults| !faults.isolated.is_empty());
         if Stress::Pause.is_on() && self.scenario.pause.contains(&now()) && !has_isolated_worker() {

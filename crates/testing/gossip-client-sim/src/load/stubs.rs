@@ -4,7 +4,6 @@
 use std::rc::Rc;
 
 use futures::future::join_all;
-use gossip_check::guarantees::Invariant::S8;
 use gossip_client::{Client, OpId};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::run_service_client::RunServiceClient;
@@ -16,9 +15,8 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 
 use super::shared::Shared;
-use crate::record::{StubWatch, StubWrite};
-use crate::world::findings::{Finding, count};
-use crate::world::log::LOG;
+use crate::record::{StubRead, StubWatch, StubWrite};
+use crate::world::log::{LOG, Log};
 use crate::world::nodes::{self, Membership};
 use crate::world::random::within;
 use crate::world::time::now;
@@ -69,16 +67,14 @@ impl Stub {
         nodes::with(self.node, |node| node.membership != Membership::Spare)
     }
 
-    /// A read must include every entry that any node had applied before.
     async fn read(mut self) {
-        let newest = LOG.with_borrow(|log| log.entries.keys().next_back().copied().unwrap_or(0));
-        let request = ListRunsRequest { tenant: "empty".into(), ..ListRunsRequest::default() };
+        let from = now();
+        let newest = LOG.with_borrow(Log::newest);
+        let request = ListRunsRequest { tenant: "empty".into(), page_size: 1, ..ListRunsRequest::default() };
         let Ok(response) = self.runs.list_runs(request).await else { return };
+
         let seen = response.into_inner().read.unwrap_or_default().applied_index;
-        count("reads of stubs", 1);
-        if seen < newest {
-            Finding::new(S8, format!("it read entry {seen} after entry {newest}")).on_node(self.node).report();
-        }
+        self.shared.record.borrow_mut().stub_reads.push(StubRead { node: self.node, from, newest, seen });
     }
 
     /// Two writes create the same run, so the state machine rejects one of them.

@@ -10,6 +10,7 @@ use crate::world::hosts::Host;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FILE_LIMIT};
 use crate::world::random::{chance, pick, within};
+use crate::world::rules::{Excuse, Rule};
 use crate::world::sockets;
 use crate::world::stress::Stress;
 use crate::world::time::{Millis, sleep, sleep_until, wait_for};
@@ -23,6 +24,10 @@ pub(super) fn start_partition(shape: &PartitionShape, how: LinkFault) {
     if matches!(how, LinkFault::Tear { .. }) {
         links.into_iter().for_each(|(from, to)| sockets::reset(Host::Node(from), Host::Node(to)));
     }
+}
+
+pub(super) fn is_faulty(a: Host, b: Host) -> bool {
+    LINK_FAULTS.with_borrow(|faults| faults.between(a, b).or(faults.between(b, a)).is_some())
 }
 
 /// The state of a link's connections after a partition ends.
@@ -59,7 +64,7 @@ pub(super) async fn stop_partition(started: Millis) {
 
     // For the nodes, and so in the history, the fault lasts until they can know that a connection is dead.
     if ending == Ending::StayDead && !cut.is_empty() {
-        sleep_until(started + sockets::DETECTION).await;
+        sleep_until(started + Excuse::DeadConnection.amount()).await;
     }
 }
 
@@ -78,7 +83,7 @@ pub(super) async fn stall_connections() {
 }
 
 /// With `floods`, a node whose responses would be lost has too many connections instead.
-pub(super) fn start_client_fault(node: usize, fault: ClientFault, floods: bool) {
+pub(crate) fn start_client_fault(node: usize, fault: ClientFault, floods: bool) {
     if floods && matches!(fault, ClientFault::Hang | ClientFault::LoseAnswers) {
         LINK_FAULTS.with_borrow_mut(|faults| faults.flooded.insert(node));
         tokio::task::spawn_local(flood(node));
@@ -109,9 +114,9 @@ async fn flood(node: usize) {
         });
     }
     let is_over = || !LINK_FAULTS.with_borrow(|faults| faults.flooded.contains(&node));
-    let is_exhausted = || sockets::open_count(Host::Node(node)) >= FILE_LIMIT;
+    let is_exhausted = || sockets::ends_at(Host::Node(node)).len() >= FILE_LIMIT;
     wait_for(Millis::MAX, || is_over() || is_exhausted()).await;
     if is_exhausted() {
-        Finding::new("connections", "it has no file descriptor left").on_node(node).report();
+        Finding::new(Rule::FilesExhausted, "it has no file descriptor left").on_node(node).report();
     }
 }

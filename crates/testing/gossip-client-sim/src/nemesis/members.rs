@@ -4,8 +4,10 @@ use gossip_client::Client;
 use gossip_harness::schedule::node_name;
 use tokio::time::timeout;
 
+use crate::world::findings::{Checked, ensure};
 use crate::world::nodes::{self, Flags, Membership};
-use crate::world::time::{Millis, duration, sleep};
+use crate::world::rules::Rule;
+use crate::world::time::{Millis, duration, sleep, wait_for};
 
 const RETRY_DELAY: Millis = 100;
 
@@ -77,8 +79,21 @@ pub(crate) fn others(node: usize) -> Vec<usize> {
     nodes::cluster().into_iter().filter(|other| *other != node).collect()
 }
 
+/// Fails unless every member becomes ready within the limit, and then a voter.
+pub(crate) async fn await_service(client: &Client, limit: Millis) -> Checked {
+    let are_ready = wait_for(limit, || nodes::cluster().into_iter().all(nodes::is_ready)).await;
+    ensure(are_ready, Rule::NodeNotReady, || format!("a member is not ready after {limit} ms"))?;
+    await_promotions(client, limit).await
+}
+
+/// Fails unless the leader lists every member as a voter within the limit.
+pub(crate) async fn await_promotions(client: &Client, limit: Millis) -> Checked {
+    let are_voters = await_voters(client, limit).await;
+    ensure(are_voters, Rule::NodeNotVoter, || "there is no leader, or a member is not a voter at its address".into())
+}
+
 /// Returns whether every node became a voter at its current address within the limit.
-pub(crate) async fn await_voters(client: &Client, limit: Millis) -> bool {
+pub(super) async fn await_voters(client: &Client, limit: Millis) -> bool {
     retry(limit, async || {
         // Another node's list may be out of date.
         let members = client.pinned(&nodes::address(nodes::leader()?)).members().await.ok()?;

@@ -5,38 +5,37 @@ use gossip_harness::schedule::node_name;
 
 use crate::world::findings::{Checked, Finding, ensure};
 use crate::world::nodes;
-use crate::world::time::{Millis, TICK, now, sleep, wait_for};
-
-/// The interval of the comparisons, the gossip of the digests, and the wait for a majority.
-const VERDICT_TIME: Millis = 20_000;
+use crate::world::rules::{Excuse, Rule};
+use crate::world::time::{TICK, now, sleep, wait_for};
 
 /// The faults must have ended.
 pub(crate) async fn check(client: &Client) -> Checked {
-    if nodes::cluster().into_iter().any(reports_difference) {
-        return check_quarantine(client).await;
-    }
-    let comparison = client
-        .compare_states()
-        .await
-        .map_err(|error| Finding::new("digest", format!("cannot compare the nodes: {error}")))?;
-    match comparison.agreement() {
-        Agreement::Equal => await_agreement(client).await,
-        Agreement::Different
-            if wait_for(VERDICT_TIME, || nodes::cluster().into_iter().any(reports_difference)).await =>
-        {
-            check_quarantine(client).await
+    if !nodes::cluster().into_iter().any(reports_difference) {
+        let comparison = client.compare_states().await;
+        match comparison.as_ref().map(|comparison| comparison.agreement()) {
+            Ok(Agreement::Equal) => return await_agreement(client).await,
+            Ok(Agreement::Different) => await_difference().await?,
+            Ok(Agreement::Unknown(_)) | Err(_) => {
+                let reason = comparison.map_or_else(|error| error.to_string(), |comparison| comparison.to_string());
+                return Err(Finding::new(Rule::ComparisonFails, format!("cannot compare the nodes: {reason}")));
+            }
         }
-        Agreement::Different => Err(Finding::new("unnoticed", format!("no node reports that {comparison}"))),
-        Agreement::Unknown(_) => Err(Finding::new("digest", comparison.to_string())),
     }
+    check_quarantine(client).await
+}
+
+pub(crate) async fn await_difference() -> Checked {
+    let is_reported = || nodes::cluster().into_iter().any(reports_difference);
+    let is_noticed = wait_for(Excuse::StateComparison.amount(), is_reported).await;
+    ensure(is_noticed, Rule::DifferenceUnnoticed, || "the states differ, but no node reports that".into())
 }
 
 pub(super) fn reports_difference(node: usize) -> bool {
     nodes::with(node, |node| node.gauge("gossip_state_differs") == 1.0)
 }
 
-async fn await_agreement(client: &Client) -> Checked {
-    let deadline = now() + VERDICT_TIME;
+pub(crate) async fn await_agreement(client: &Client) -> Checked {
+    let deadline = now() + Excuse::StateComparison.amount();
     for node in nodes::cluster() {
         let name = node_name(node);
         loop {
@@ -45,7 +44,9 @@ async fn await_agreement(client: &Client) -> Checked {
             if state.is_some_and(|state| state == "agrees") {
                 break;
             }
-            ensure(now() < deadline, "comparison", || format!("all states are equal, but {name} reports {state:?}"))?;
+            ensure(now() < deadline, Rule::AgreementUnnoticed, || {
+                format!("all states are equal, but {name} reports {state:?}")
+            })?;
             sleep(250).await;
         }
     }
@@ -60,10 +61,13 @@ async fn check_quarantine(client: &Client) -> Checked {
         let read = client.pinned(&nodes::address(node)).list_tenants(None, 1, Consistency::Stale).await;
         let leads = nodes::with(node, |node| node.gauge("gossip_raft_is_leader") == 1.0);
         let serves = read.is_ok() || leads || nodes::is_ready(node);
-        ensure(!serves, "quarantine", || format!("{} differs, but still serves", node_name(node)))?;
+        ensure(!serves, Rule::DifferingNodeServes, || format!("{} differs, but still serves", node_name(node)))?;
     }
     let read = client.list_tenants(None, 1, Consistency::Linearizable).await;
-    read.map_err(|error| Finding::new("quarantine", format!("the other nodes do not serve: {error}")))?;
+    read.map_err(|error| Finding::new(Rule::QuarantineStopsCluster, format!("the other nodes do not serve: {error}")))?;
     let names: Vec<String> = differing.into_iter().map(node_name).collect();
-    Err(Finding::new("digest", format!("{} differs from the majority, and has stopped serving", names.join(", "))))
+    Err(Finding::new(
+        Rule::StatesDiffer,
+        format!("{} differs from the majority, and has stopped serving", names.join(", ")),
+    ))
 }

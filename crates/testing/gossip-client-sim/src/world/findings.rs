@@ -4,9 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use gossip_check::guarantees::Invariant;
-
 use super::hosts::{self, Host};
+use super::rules::{Id, Rule};
 use super::time::{Millis, now};
 
 /// How often each event occurred.
@@ -17,29 +16,11 @@ thread_local! {
     pub(crate) static COVERAGE: RefCell<Coverage> = RefCell::default();
 }
 
-/// A guarantee, or one of the rules that only the simulation checks.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Rule {
-    Guarantee(Invariant),
-    Own(&'static str),
-}
-
-impl From<Invariant> for Rule {
-    fn from(id: Invariant) -> Self {
-        Rule::Guarantee(id)
-    }
-}
-
-impl From<&'static str> for Rule {
-    fn from(name: &'static str) -> Self {
-        Rule::Own(name)
-    }
-}
-
 /// A violation, with its time and host.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     pub(crate) rule: Rule,
+    pub(crate) id: Id,
     pub(crate) message: String,
     pub(crate) time: Millis,
     /// `None` if it concerns the whole cluster.
@@ -50,9 +31,9 @@ pub(crate) type Checked = Result<(), Finding>;
 
 impl Finding {
     /// A violation at this moment, on the running host.
-    pub(crate) fn new(rule: impl Into<Rule>, message: impl Into<String>) -> Self {
+    pub(crate) fn new(rule: Rule, message: impl Into<String>) -> Self {
         let host = hosts::current().map(|(host, _)| host).filter(|host| *host != Host::Operator);
-        Finding { rule: rule.into(), message: message.into(), time: now(), host }
+        Finding { rule, id: rule.id(), message: message.into(), time: now(), host }
     }
 
     pub(crate) fn at(self, time: Millis, host: Host) -> Self {
@@ -66,13 +47,6 @@ impl Finding {
     pub(crate) fn report(self) {
         VIOLATIONS.with_borrow_mut(|all| all.push(self));
     }
-
-    pub(crate) fn rule_name(&self) -> &'static str {
-        match self.rule {
-            Rule::Guarantee(id) => id.id(),
-            Rule::Own(name) => name,
-        }
-    }
 }
 
 impl fmt::Display for Finding {
@@ -85,11 +59,11 @@ impl fmt::Display for Finding {
 impl std::error::Error for Finding {}
 
 /// Reports a violation at this moment, on the running host.
-pub(crate) fn violation(rule: impl Into<Rule>, message: impl Into<String>) {
+pub(crate) fn violation(rule: Rule, message: impl Into<String>) {
     Finding::new(rule, message).report();
 }
 
-pub(crate) fn ensure(holds: bool, rule: impl Into<Rule>, message: impl FnOnce() -> String) -> Checked {
+pub(crate) fn ensure(holds: bool, rule: Rule, message: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err(Finding::new(rule, message())) }
 }
 

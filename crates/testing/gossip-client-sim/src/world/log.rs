@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use gossip_check::guarantees::Invariant::S8;
-use gossip_core::coordination::{Answer, Command, Rejection, Stamp};
+use gossip_core::coordination::{Answer, Command, Op, Rejection, Stamp};
 use gossip_proto::errors::ErrorDetail;
 use tonic::Status;
 
 use super::findings::Finding;
 use super::hosts::{self, Host};
+use super::rules::Rule;
 use super::time::{Millis, now};
 
 pub(crate) type Outcome = Result<Answer, Rejection>;
@@ -19,7 +19,7 @@ thread_local! {
 }
 
 /// An applied log entry.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Entry {
     /// When the first node applied it.
     pub(crate) at: Millis,
@@ -31,8 +31,21 @@ pub(crate) struct Entry {
     pub(crate) took_effect: bool,
 }
 
+impl Entry {
+    /// When the lease from this grant or renewal expires, unless it is renewed or the leader changes.
+    pub(crate) fn expiry(&self) -> Option<Millis> {
+        match self.command.op {
+            Op::Acquire { lease_ms, .. }
+            | Op::Claim { lease_ms, .. }
+            | Op::Lock { lease_ms, .. }
+            | Op::Renew { lease_ms, .. } => Some(self.at + lease_ms),
+            _ => None,
+        }
+    }
+}
+
 /// The requests with one op id that reached a node.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Attempts {
     pub(crate) command: Command,
     pub(crate) received: Vec<Millis>,
@@ -40,7 +53,7 @@ pub(crate) struct Attempts {
     pub(crate) rejected: Vec<Millis>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     pub(crate) entries: BTreeMap<u64, Entry>,
     pub(crate) attempts: BTreeMap<u128, Attempts>,
@@ -49,6 +62,11 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// The highest index that any node has applied.
+    pub(crate) fn newest(&self) -> u64 {
+        self.entries.keys().next_back().copied().unwrap_or(0)
+    }
+
     /// The number of mutations that reached any node after `from`, including retries.
     pub(crate) fn requests_since(&self, from: Millis) -> usize {
         self.attempts.values().flat_map(|attempts| &attempts.received).filter(|at| **at > from).count()
@@ -63,10 +81,10 @@ pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome:
         let first = log.entries.entry(index).or_insert_with(entry);
         if first.command.op_id != command.op_id || first.stamp != stamp {
             let describe = || format!("the committed entry {index} of {} was replaced by {command:?}", first.by.name());
-            log.difference.get_or_insert_with(|| Finding::new(S8, describe()));
+            log.difference.get_or_insert_with(|| Finding::new(Rule::EntryReplaced, describe()));
         } else if first.outcome != *outcome {
             let describe = || format!("entry {index} gave both {:?} and {outcome:?}", first.outcome);
-            log.difference.get_or_insert_with(|| Finding::new("replicas", describe()));
+            log.difference.get_or_insert_with(|| Finding::new(Rule::OutcomesDiffer, describe()));
         }
     });
 }

@@ -10,23 +10,10 @@ use gossip_harness::schedule::{ClientFault, LinkFault};
 use turmoil::{Protocol, Segment, Sim};
 
 use super::hosts::Host;
-use super::time::{Millis, NEXT_STEP, is_paused, now};
+use super::time::{Millis, is_paused, now};
 
 thread_local! {
     pub(crate) static LINK_FAULTS: RefCell<LinkFaults> = RefCell::default();
-    /// Until when a single connection between two hosts may delay their calls.
-    static DISTURBED: RefCell<BTreeMap<(Host, Host), Millis>> = RefCell::default();
-}
-
-pub(super) fn note_disturbance(a: Host, b: Host, length: Millis) {
-    DISTURBED.with_borrow_mut(|all| {
-        let until = all.entry((a.min(b), a.max(b))).or_default();
-        *until = (now() + length).max(*until);
-    });
-}
-
-fn is_disturbed(a: Host, b: Host) -> bool {
-    DISTURBED.with_borrow(|all| all.get(&(a.min(b), a.max(b))).is_some_and(|until| NEXT_STEP.get() <= *until))
 }
 
 /// The active faults of links.
@@ -47,7 +34,7 @@ pub(crate) struct LinkFaults {
 }
 
 impl LinkFaults {
-    pub(super) fn between(&self, from: Host, to: Host) -> Option<LinkFault> {
+    pub(crate) fn between(&self, from: Host, to: Host) -> Option<LinkFault> {
         let is_silent = |host| match host {
             Host::Node(node) => is_paused(node),
             Host::Worker(worker) => self.isolated.contains(&worker),
@@ -158,9 +145,9 @@ impl Network {
         });
     }
 
-    /// Whether packets pass in both directions without delay.
-    pub(super) fn connects(&self, a: Host, b: Host) -> bool {
-        a == b || [(a, b), (b, a)].iter().all(|ends| self.links[ends].fault.is_none()) && !is_disturbed(a, b)
+    /// The links that lose or delay packets, by sender and receiver.
+    pub(super) fn faulty_links(&self) -> Vec<(Host, Host)> {
+        self.links.iter().filter(|(_, link)| link.fault.is_some()).map(|(ends, _)| *ends).collect()
     }
 
     /// A hash of the time, the addresses and the bytes of every packet so far.

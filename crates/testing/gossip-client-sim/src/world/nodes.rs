@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
-use gossip_check::guarantees::Invariant::S8;
 use gossip_client::OpId;
 use gossip_core::consensus::{Persist, Recovered};
 use gossip_core::coordination::{Command, Stamp};
@@ -27,6 +26,7 @@ use turmoil::Sim;
 use super::findings::{Finding, violation};
 use super::hosts::{self, Host};
 use super::random::{bits, pick, within};
+use super::rules::{Exemption, Rule};
 use super::stress::Stress;
 use super::time::{Millis, NodeClock, is_paused, now, sleep, wait_for};
 use super::{log, sockets};
@@ -58,6 +58,13 @@ pub(crate) enum Membership {
     Old,
 }
 
+impl Membership {
+    /// Whether the node counts for the size of a majority. One that is being removed or replaced still does.
+    pub(crate) fn counts(self) -> bool {
+        !matches!(self, Membership::Spare | Membership::Old)
+    }
+}
+
 /// The machines in `--peers` and in `--join`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flags {
@@ -78,8 +85,8 @@ pub(crate) struct Node {
     pub(crate) pending_change: Option<OpId>,
     pub(crate) process: Option<Process>,
     pub(crate) sync_delay: Millis,
-    /// When the last delayed sync ends.
-    pub(crate) slow_until: Millis,
+    /// When the last delayed sync ends, and its delay.
+    slow_sync: (Millis, Millis),
     pub(crate) is_low_on_space: bool,
     /// The process was started or stopped, and turmoil has not yet followed.
     has_changed: bool,
@@ -89,11 +96,11 @@ pub(crate) struct Node {
 pub(crate) struct Process {
     id: u64,
     /// A fault may make it log errors and exit.
-    pub(crate) may_fail: bool,
+    may_fail: bool,
     is_terminated: bool,
-    signal: Arc<Notify>,
+    pub(crate) signal: Arc<Notify>,
     /// The bits of each gauge, by its name and labels.
-    pub(super) gauges: BTreeMap<String, Arc<AtomicU64>>,
+    pub(crate) gauges: BTreeMap<String, Arc<AtomicU64>>,
 }
 
 impl Node {
@@ -142,6 +149,25 @@ impl Node {
         (self.is_member() && !process.is_terminated && !process.may_fail).then_some(process.id)
     }
 
+    /// A sync that is in progress outlasts the fault.
+    pub(super) fn longest_sync_delay(&self) -> Millis {
+        let (end, delay) = self.slow_sync;
+        if now() < end { delay.max(self.sync_delay) } else { self.sync_delay }
+    }
+
+    /// Whether its process may log errors and exit, or has already ended.
+    pub(super) fn may_fail(&self) -> bool {
+        self.process.as_ref().is_none_or(|process| Exemption::ExpectedFailure.applies(process.may_fail))
+    }
+
+    /// Makes it a member, whose process has no reason to fail.
+    pub(crate) fn admit(&mut self) {
+        self.membership = Membership::Member;
+        if let Some(process) = &mut self.process {
+            process.may_fail = false;
+        }
+    }
+
     pub(crate) fn expect_failure(&mut self) {
         if let Some(process) = &mut self.process {
             process.may_fail = true;
@@ -175,8 +201,7 @@ pub(crate) fn all() -> std::ops::Range<usize> {
 
 /// The members, including those that are being removed or replaced.
 pub(crate) fn cluster() -> Vec<usize> {
-    let is_unused = |node: &mut Node| matches!(node.membership, Membership::Spare | Membership::Old);
-    all().filter(|node| !with(*node, is_unused)).collect()
+    all().filter(|node| with(*node, |node| node.membership.counts())).collect()
 }
 
 pub(crate) fn with<T>(node: usize, work: impl FnOnce(&mut Node) -> T) -> T {
@@ -253,7 +278,7 @@ pub(crate) fn step(sim: &mut Sim<'_>) {
         with(node, |node| node.has_changed = false);
     }
     if let Some(node) = all().find(|node| is_ready(*node) && with(*node, |node| node.is_outside())) {
-        Finding::new("lifecycle", "it serves, although it has no data of this cluster").on_node(node).report();
+        Finding::new(Rule::OutsiderServes, "it serves, although it has no data of this cluster").on_node(node).report();
         kill(node);
     }
 }
@@ -267,10 +292,10 @@ async fn run_process(node: usize, settings: Option<Settings>) -> turmoil::Result
         let is_expected = with(node, |node| {
             node.has_left = outcome.is_ok() && node.process.as_ref().is_some_and(|process| !process.is_terminated);
             let was_asked = |process: &Process| process.is_terminated || !node.is_member();
-            node.process.as_ref().is_none_or(|process| process.may_fail || (outcome.is_ok() && was_asked(process)))
+            node.may_fail() || (outcome.is_ok() && node.process.as_ref().is_some_and(was_asked))
         });
         if !is_expected {
-            violation("node", format!("it exited: {outcome:?}"));
+            violation(Rule::NodeExits, format!("it exited: {outcome:?}"));
         }
         kill(node);
     }
@@ -319,7 +344,7 @@ impl Machine for CurrentMachine {
     fn sync(&self) -> BoxFuture<'static, ()> {
         let node = current();
         let delay = with(node, |node| {
-            node.slow_until = node.slow_until.max(now() + node.sync_delay);
+            node.slow_sync = node.slow_sync.max((now() + node.sync_delay, node.sync_delay));
             node.sync_delay
         });
         Box::pin(async move {
@@ -364,7 +389,7 @@ impl Machine for CurrentMachine {
         let Message { msg_type, to, term, index, commit, reject, entries, .. } = message;
         tracing::debug!(target: "gossip_raft", to, term, index, commit, reject, entries = entries.len(), "sends {msg_type:?}");
         if let Some(problem) = with(current(), |node| node.durable.why_early(message)) {
-            violation(S8, format!("it {problem}"));
+            violation(Rule::MessageBeforeSync, format!("it {problem}"));
         }
     }
 

@@ -17,13 +17,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net;
 
 use super::hosts::Host;
-use super::network::{LINK_FAULTS, note_disturbance};
+use super::network::LINK_FAULTS;
 use super::random::index;
 use super::stress::Stress;
 use super::time::{Millis, now};
+use super::timeline::Incident;
 
-/// The time in which a host must stop using a dead connection. The nodes' own timeout is 2.5 s.
-pub(crate) const DETECTION: Millis = 3_000;
 const SMALL_BUFFER: usize = 256;
 const SEGMENT: usize = 536;
 
@@ -40,10 +39,13 @@ pub(crate) struct Activity {
     pub(crate) writes: usize,
 }
 
+/// The state of one end of a connection. That end is open for as long as this exists.
 #[derive(Debug)]
-struct Control {
+pub(crate) struct Control {
     local: Host,
     peer: Host,
+    /// The address of the end that connected. It identifies the connection.
+    origin: SocketAddr,
     is_accepted: bool,
     state: Mutex<State>,
     reader: AtomicWaker,
@@ -60,6 +62,16 @@ enum State {
         was_used: bool,
     },
     Reset,
+}
+
+impl State {
+    /// The state of the other end, if that has not written yet.
+    fn unused(self) -> State {
+        match self {
+            State::Dead { since, .. } => State::Dead { since, was_used: false },
+            other => other,
+        }
+    }
 }
 
 impl Control {
@@ -97,8 +109,8 @@ fn open_ends(is_wanted: impl Fn(&Control) -> bool) -> Vec<Arc<Control>> {
     })
 }
 
-pub(crate) fn open_count(host: Host) -> usize {
-    open_ends(|end| end.local == host).len()
+pub(crate) fn ends_at(host: Host) -> Vec<Arc<Control>> {
+    open_ends(|end| end.local == host)
 }
 
 pub(crate) fn step() {
@@ -114,7 +126,7 @@ pub(crate) fn reset(a: Host, b: Host) {
 pub(crate) fn silence(a: Host, b: Host) {
     for end in open_ends(|end| end.is_between(a, b) && end.works()) {
         *end.state() = State::Dead { since: now(), was_used: false };
-        note_disturbance(a, b, DETECTION);
+        Incident::DeadConnection(a, b).record();
         Stress::DeadConnections.count(1);
     }
 }
@@ -138,7 +150,7 @@ pub(crate) fn stall_one(length: Millis) {
     if !ends.is_empty() {
         let end = &ends[index(ends.len())];
         *end.state() = State::Stalled(now() + length);
-        note_disturbance(end.local, end.peer, length);
+        Incident::Stall(end.local, end.peer, length).record();
         Stress::StalledConnections.count(1);
     }
 }
@@ -152,11 +164,17 @@ pub(super) async fn listen(address: SocketAddr) -> io::Result<Box<dyn Listener>>
 }
 
 fn register(stream: net::TcpStream, is_accepted: bool) -> io::Result<TcpStream> {
+    let origin = if is_accepted { stream.peer_addr()? } else { stream.local_addr()? };
+    // A caller may poll its `connect` long after the node has accepted. The connection may have died meanwhile.
+    let dead_end = open_ends(|end| end.origin == origin && !end.works()).pop();
+    let state = dead_end.map_or(State::Open, |end| end.state().unused());
+
     let control = Arc::new(Control {
         local: Host::at(stream.local_addr()?.ip()),
         peer: Host::at(stream.peer_addr()?.ip()),
+        origin,
         is_accepted,
-        state: Mutex::new(State::Open),
+        state: Mutex::new(state),
         reader: AtomicWaker::new(),
     });
     OPEN.with_borrow_mut(|open| open.push(Arc::downgrade(&control)));
@@ -246,7 +264,7 @@ impl AsyncWrite for Connection {
             // A caller cannot know that an idle connection is dead before it uses it.
             if !std::mem::replace(was_used, true) && !is_accepted {
                 tracing::info!("writes to a dead connection to {}", peer.name());
-                note_disturbance(local, peer, DETECTION);
+                Incident::DeadConnection(local, peer).record();
             }
             return Poll::Ready(Ok(bytes.len()));
         }

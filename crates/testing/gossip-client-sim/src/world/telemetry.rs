@@ -11,6 +11,7 @@ use tracing_subscriber::prelude::*;
 use super::findings::{count, violation};
 use super::hosts::{self, Host};
 use super::nodes;
+use super::rules::Rule;
 use super::time::{Millis, now};
 
 /// Counters, and the events that they show.
@@ -43,9 +44,9 @@ impl io::Write for NodeLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some((host, _)) = hosts::current() else { return Ok(bytes.len()) };
         let text = String::from_utf8_lossy(bytes).trim().to_owned();
-        let may_fail = |node| nodes::with(node, |node| node.process.as_ref().is_none_or(|process| process.may_fail));
+        let may_fail = |node| nodes::with(node, |node| node.may_fail());
         if text.starts_with("ERROR") && !hosts::current_node().is_none_or(may_fail) {
-            violation("node", format!("it logged {text}"));
+            violation(Rule::NodeLogsError, format!("it logged {text}"));
         }
         LINES.with_borrow_mut(|lines| lines.push(Line { at: now(), host, text }));
         Ok(bytes.len())

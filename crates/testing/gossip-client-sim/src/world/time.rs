@@ -31,6 +31,10 @@ pub(crate) fn duration(millis: Millis) -> Duration {
     Duration::from_millis(millis)
 }
 
+pub(crate) fn millis(duration: Duration) -> Millis {
+    duration.as_millis() as Millis
+}
+
 pub(crate) fn nanos(time: Millis) -> i64 {
     time as i64 * 1_000_000
 }

@@ -1,0 +1,202 @@
+//! The rules that the simulation checks by itself, and what they allow. Each has a row in the table of checks.
+
+use gossip_check::guarantees::Invariant::{self, A1, A3, G1, S1, S5, S6, S8};
+use strum::VariantArray;
+
+/// The name under which a report lists a violation. Several rules may share one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Id {
+    Guarantee(Invariant),
+    Own(&'static str),
+}
+
+impl Id {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Id::Guarantee(guarantee) => guarantee.id(),
+            Id::Own(name) => name,
+        }
+    }
+}
+
+macro_rules! rules {
+    ($($id:expr => [$($rule:ident),* $(,)?];)*) => {
+        /// Each is named after what it finds.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+        pub(crate) enum Rule { $($($rule,)*)* }
+
+        impl Rule {
+            pub(crate) fn id(self) -> Id {
+                use Id::{Guarantee, Own};
+                match self { $($(Rule::$rule)|* => $id,)* }
+            }
+        }
+    };
+}
+
+rules! {
+    Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease];
+    Guarantee(S5) => [UnknownOpId];
+    Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang];
+    Guarantee(S8) => [EntryReplaced, MessageBeforeSync, StaleRead, SuccessNotInLog, RejectionNotInLog];
+    Guarantee(G1) => [MemberListedTwice];
+    Guarantee(A1) => [LateResponse];
+    Guarantee(A3) => [WaitEndsEarly, LateChange, LateEndOfWatch];
+    Own("call") => [ForeignResponse, CallOutlastsDeadline, CallGivesUpEarly, UnfoundedDefiniteError];
+    Own("watch") => [WatchGoesBack, WatchMissesChange, WatchFails];
+    Own("guard") => [
+        GuardStartsExpired,
+        GuardIgnoresRejection,
+        GuardWarnsLate,
+        GuardLosesLease,
+        GuardInventsRejection,
+        GuardKeepsLease,
+        GuardKeepsRenewing,
+    ];
+    Own("orphan") => [GrantWithoutHolder, LeaseAfterHolder];
+    Own("lock") => [LockCallFails, WaiterOvertaken, MinimumHoldCut];
+    Own("pool") => [PoolStops, PoolItemsIdle];
+    Own("forward") => [StubWriteHangs, StubWriteFails, DefiniteErrorInLog];
+    Own("reader") => [SlowWatchGoesBack, SlowWatchEndsEarly, PipelineMissesResponse, BackupUnreadable];
+    Own("retries") => [
+        ConnectionsAtRest,
+        WritesAtRest,
+        RequestsAtRest,
+        RetriesAfterFault,
+        RetriesOnNarrowLink,
+        RetriesWithoutLeader,
+    ];
+    Own("overload") => [LeasesLost];
+    Own("idle") => [LeaseNeverExpires];
+    Own("disk") => [RefusedDespiteSpace, AcceptedWithoutSpace];
+    Own("memory") => [BudgetExceeded];
+    Own("connections") => [DeadConnectionKept, FilesExhausted];
+    Own("replicas") => [OutcomesDiffer];
+    Own("digest") => [ComparisonFails, StatesDiffer];
+    Own("comparison") => [AgreementUnnoticed];
+    Own("unnoticed") => [DifferenceUnnoticed];
+    Own("quarantine") => [DifferingNodeServes, QuarantineStopsCluster];
+    Own("node") => [NodeExits, NodeLogsError, NodeIgnoresSigterm];
+    Own("lifecycle") => [
+        OutsiderServes,
+        NoLeader,
+        CommandKeepsFailing,
+        RemovedNodeRuns,
+        NodeDoesNotRejoin,
+        StopNotAllowed,
+        RestoreLosesRun,
+    ];
+    Own("panic") => [Panic];
+    Own("quiet") => [NotQuiet];
+    Own("contract") => [ContractBroken];
+    Own("simulation") => [OperatorFails];
+    // Such a finding has the id of the guarantee that the checker names.
+    Own("history") => [HistoryChecker];
+}
+
+/// An amount that the rules allow, beside those of [`gossip_check::bounds`]. It is in milliseconds, unless it says
+/// otherwise. The nodes and clients cannot extend it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(crate) enum Excuse {
+    /// The time for a connection, a redirect and a commit.
+    RoundTrips,
+    /// The longest retry delay that an overloaded node may ask for, which is 1 s, and the client's jitter.
+    RetryDelay,
+    /// The time in which a leader may reject writes after a request for a transfer: four election timeouts.
+    Transfer,
+    /// The time in which a host must stop using a dead connection. The nodes' own timeout is 2.5 s.
+    DeadConnection,
+    /// The percentage of its lease by which a guard's warning may be late. It allows for late timers.
+    LateWarning,
+    /// The time for a measurement of the free space, and for the gossip about it.
+    SpaceMeasurement,
+    /// The bound of guarantee S6.
+    Progress,
+    /// The time for a pool's lease to expire, and for several surveys of its failing items.
+    PoolRecovery,
+    /// The interval of the nodes' comparisons, the gossip of the digests, and the wait for a majority.
+    StateComparison,
+    /// The time until a node exits after SIGTERM. Its own limit is 3 s.
+    Shutdown,
+    /// A node pings after 10 s of silence, and then waits for 20 s.
+    Keepalive,
+    /// The number of connections to one node that the workers and the operator keep.
+    IdleClients,
+    /// The number of writes to its sockets with which a worker at rest answers pings and closes streams.
+    IdleWrites,
+    /// The number of requests for each lease in the interval after a fault: a late renewal, and the regular one.
+    RequestsAfterFault,
+    /// The number of further requests for each lease after an election, which repeat a renewal or follow a redirect.
+    RequestsAfterElection,
+    /// The number of requests that a client may send in a second without a leader, whatever its number of leases.
+    RequestsWithoutLeader,
+    /// The percentage of renewals that a client may repeat on a narrow link.
+    RepeatedRenewals,
+    /// The time in which a connected majority must have a leader. It includes the nodes' start and a dead connection.
+    Election,
+    /// The time for a step of the operator, which includes its fault.
+    Step,
+    /// The time in which a node reacts to its removal or replacement, and `status` notices that all is well.
+    Reaction,
+    /// After a fault, a client asks for the members again within this time. Its pause has grown during the fault.
+    ClientRetry,
+    /// The same if its connection may be dead, which only its keepalive reveals.
+    ClientKeepalive,
+}
+
+impl Excuse {
+    pub(crate) fn amount(self) -> u64 {
+        match self {
+            Excuse::RoundTrips => 300,
+            Excuse::RetryDelay => 1_250,
+            Excuse::Transfer => 800,
+            Excuse::DeadConnection => 3_000,
+            Excuse::LateWarning => 5,
+            Excuse::SpaceMeasurement => 6_500,
+            Excuse::Progress => 60_000,
+            Excuse::PoolRecovery => 45_000,
+            Excuse::StateComparison => 20_000,
+            Excuse::Shutdown => 4_000,
+            Excuse::Keepalive => 31_000,
+            Excuse::IdleClients => 12,
+            Excuse::IdleWrites => 20,
+            Excuse::RequestsAfterFault => 2,
+            Excuse::RequestsAfterElection => 1,
+            Excuse::RequestsWithoutLeader => 60,
+            Excuse::RepeatedRenewals => 25,
+            Excuse::Election => 8_000,
+            Excuse::Step => 30_000,
+            Excuse::Reaction => 8_000,
+            Excuse::ClientRetry => 4_000,
+            Excuse::ClientKeepalive => 11_000,
+        }
+    }
+}
+
+/// A circumstance in which a rule does not apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(crate) enum Exemption {
+    /// No majority is healthy and connected.
+    NoMajority,
+    /// A fault keeps the client from reaching the leader.
+    HiddenLeader,
+    /// A node has just exited, or a client can no longer use it. The requests that it held begin again.
+    NewFault,
+    /// A node may log errors and exit after a fault of its disk, or while it is outside the cluster.
+    ExpectedFailure,
+    /// A node may end a watch when it stops.
+    StoppingNode,
+    /// A new lock is new data, so a call may be refused for lack of space.
+    NewLockRefused,
+    /// A request says how long its caller has waited. It loses some of that time to a delay or a skewed clock.
+    DelayedWaiter,
+    /// The holder has asked that its lease remain until it expires.
+    LeftToExpire,
+}
+
+impl Exemption {
+    /// Returns whether it applies, given its condition.
+    pub(crate) fn applies(self, condition: bool) -> bool {
+        condition
+    }
+}
