@@ -218,6 +218,8 @@ mutants! {
     OutsiderBelieved = "outsider-believed",
     /// A change of the members is acknowledged before any node has stored its commit index (violates invariant S6).
     ChangeCommitNotStored = "change-commit-not-stored",
+    /// A node lists a member twice (violates invariant G1).
+    MemberListedTwice = "member-listed-twice",
     /// A role is valid in every tenant (caught by the test of every RPC in every role).
     TenantUnchecked = "tenant-unchecked",
 }

@@ -1,0 +1,157 @@
+//! The rows of guards and locks.
+
+use gossip_client::Lost;
+use gossip_core::coordination::{Answer, Op};
+
+use super::{NODES, Rows, Run, error, first};
+use crate::checks::leases::entries_of;
+use crate::record::{Hold, HoldEnd, LockCall};
+use crate::world::log::Entry;
+use crate::world::rules::{Excuse, Exemption, Rule};
+use crate::world::time::{Millis, TICK};
+
+pub(super) fn add_rows(rows: &mut Rows<'_>) {
+    guards(rows);
+    orphans(rows);
+    locks(rows);
+}
+
+impl Run {
+    /// Selects a hold that was released, and had no rejection. Returns the indexes of its grant and its release.
+    fn select_hold(&mut self) -> (u64, u64) {
+        let log = &self.evidence.log;
+        let index_of = |entry: &Entry| log.entries.iter().find(|(_, other)| std::ptr::eq(*other, entry));
+        let indexes = |hold: &Hold| {
+            let entries = entries_of(&hold.lease, log);
+            let is_usable = hold.end == HoldEnd::GivenUp && hold.to > hold.from + 2 * TICK;
+            let has_rejection = entries.iter().any(|entry| entry.outcome.is_err());
+            let release = entries.last().filter(|entry| entry.outcome == Ok(Answer::Released) && entry.took_effect)?;
+            (is_usable && !has_rejection).then_some((*index_of(entries[0])?.0, *index_of(release)?.0))
+        };
+
+        let holds = &mut self.evidence.record.holds;
+        let position = holds.iter().position(|hold| indexes(hold).is_some()).expect("the run has such a hold");
+        holds.swap(0, position);
+        indexes(&holds[0]).expect("it was just found")
+    }
+
+    fn hold(&mut self) -> &mut Hold {
+        &mut self.evidence.record.holds[0]
+    }
+
+    fn entry(&mut self, index: u64) -> &mut Entry {
+        self.evidence.log.entries.get_mut(&index).expect("the log has this entry")
+    }
+
+    /// Appends a renewal of the lease that this entry has released.
+    fn add_renewal(&mut self, release: u64, at: Millis) -> &mut Entry {
+        let mut renewal = Entry { at, took_effect: false, ..self.entry(release).clone() };
+        let lease = renewal.command.op.lease().expect("a release names its lease").clone();
+        renewal.command.op = Op::Renew { lease, lease_ms: 1_500 };
+
+        let log = &mut self.evidence.log;
+        log.attempts.entry(renewal.command.op_id.0).and_modify(|attempts| attempts.received[0] = at);
+        log.entries.entry(log.newest() + 1).or_insert(renewal)
+    }
+
+    /// The holder stops this long before the lease is released. Returns that time.
+    fn stop_before_release(&mut self, time: Millis) -> Millis {
+        let (_, release) = self.select_hold();
+        self.hold().to = self.entry(release).at - time;
+        self.hold().to
+    }
+
+    /// Adds a waiter that came this long before one that got the lock. Returns when it came.
+    fn add_earlier_waiter(&mut self, time: Millis) -> Millis {
+        let record = &mut self.evidence.record;
+        let is_granted = |call: &LockCall| record.holds.iter().any(|hold| hold.lease.worker == call.holder);
+        let granted = first(&mut record.lock_calls, is_granted).clone();
+
+        let from = granted.from - time;
+        record.lock_calls.push(LockCall { holder: "earlier".into(), from, to: granted.to + 1_000, ..granted });
+        from
+    }
+}
+
+fn guards(rows: &mut Rows<'_>) {
+    rows.rule(Rule::GuardStartsExpired, |run| run.hold().from = run.hold().believed_until);
+    rows.rule(Rule::GuardInventsRejection, |run| {
+        run.select_hold();
+        run.hold().end = HoldEnd::Lost(Lost::Refused(error("FENCE_MISMATCH")));
+    });
+    rows.rule(Rule::GuardKeepsLease, |run| {
+        let (_, release) = run.select_hold();
+        run.evidence.log.entries.remove(&release);
+    });
+    rows.exact(Rule::HoldOutlastsLease, [0, 1], |run, excess| {
+        let (_, release) = run.select_hold();
+        run.hold().to = run.entry(release).at + excess;
+    });
+    rows.exact(Rule::GuardKeepsRenewing, [2_990, 3_010], |run, delay| {
+        let (_, release) = run.select_hold();
+        let at = run.hold().to + delay;
+        run.add_renewal(release, at);
+    });
+
+    rows.limit(Excuse::RoundTrips, Rule::GuardIgnoresRejection, [1_290, 1_310], |run, delay| {
+        let (_, release) = run.select_hold();
+        let rejected = run.evidence.log.entries.values().find(|entry| entry.outcome.is_err());
+        let outcome = rejected.expect("the run has a rejection").outcome.clone();
+
+        let at = run.hold().to - delay;
+        run.add_renewal(release, at).outcome = outcome;
+    });
+    rows.limit(Excuse::LateWarning, Rule::GuardWarnsLate, [310, 290], |run, remaining| {
+        run.select_hold();
+        run.hold().length = 6_000;
+        run.hold().believed_until = run.hold().to + remaining;
+    });
+    rows.limit(Excuse::RoundTrips, Rule::GuardLosesLease, [1_100, 1_000], |run, outage| {
+        run.select_hold();
+        let hold = run.hold();
+        hold.length = 3_000;
+        hold.believed_until = hold.to + 300;
+        hold.end = HoldEnd::Lost(Lost::Unconfirmed);
+
+        let to = hold.to;
+        run.kill_followers(3, to - outage..to);
+    });
+}
+
+fn orphans(rows: &mut Rows<'_>) {
+    rows.exact(Rule::GrantWithoutHolder, [2_990, 3_010], |run, delay| {
+        let (grant, _) = run.select_hold();
+        run.hold().from = run.entry(grant).at + delay;
+    });
+    rows.exact(Rule::LeaseAfterHolder, [2_990, 3_010], |run, time| {
+        run.stop_before_release(time);
+    });
+
+    rows.limit(Exemption::NewFault, Rule::LeaseAfterHolder, [2_950, 3_050], |run, before_exit| {
+        let stopped = run.stop_before_release(4_000);
+        run.kill_followers(1, stopped + before_exit..Millis::MAX);
+    });
+    rows.limit(Exemption::LeftToExpire, Rule::LeaseAfterHolder, [0, 1], |run, is_given_up| {
+        run.stop_before_release(4_000);
+        run.hold().end = if is_given_up == 1 { HoldEnd::GivenUp } else { HoldEnd::LeftToExpire(0) };
+    });
+}
+
+fn locks(rows: &mut Rows<'_>) {
+    rows.limit(Exemption::NewLockRefused, Rule::LockCallFails, [0, 1], |run, reason| {
+        run.evidence.record.lock_calls[0].error = Some(error(["LIMIT_EXCEEDED", "OVERLOADED"][reason as usize]));
+    });
+    rows.rule(Rule::MinimumHoldCut, |run| {
+        let hold = first(&mut run.evidence.record.holds, |hold| hold.lease.shard == "contended");
+        hold.end = HoldEnd::LeftToExpire(60_000);
+    });
+
+    rows.limit(Excuse::RoundTrips, Rule::WaiterOvertaken, [290, 310], |run, earlier| {
+        run.add_earlier_waiter(earlier);
+    });
+    // The skew ends during the wait, or just before it.
+    rows.limit(Exemption::DelayedWaiter, Rule::WaiterOvertaken, [0, 100], |run, earlier| {
+        let from = run.add_earlier_waiter(1_000);
+        run.change(&NODES, 0..from + 50 - earlier, |machine| machine.is_skewed = true);
+    });
+}
