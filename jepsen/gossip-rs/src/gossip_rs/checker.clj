@@ -1,7 +1,10 @@
 (ns gossip-rs.checker
   "Checks a run. Knossos, Elle, the S1-S4 checker, the check of the nodes and the
   workload's own checkers run here. `gossip-verify` then replays the history and
-  writes the report. The worst of all verdicts is the run's."
+  writes the report. The worst of all verdicts is the run's.
+
+  In a checker, a function that makes a separate check has the tag ^:check. One that
+  exempts or tolerates something has ^:excuse. Each needs a row in `gossip-rs.table-test`."
   (:require
    [clojure.tools.logging :refer [info]]
    [gossip-rs.checker.elle :as elle]
@@ -60,6 +63,11 @@
              :elle (elle/checker)
              :guarantees (part/checker guarantees/check)))
 
+(defn deciding
+  "The checkers whose verdicts count, given the workload's."
+  [checkers]
+  (part/merge-distinct "checkers" [(common-checkers) checkers {:nodes (nodes/checker)}]))
+
 (defn- report-input
   [ks {:keys [schedule scan? inherited-doubts zero-ms]} results history]
   (let [skipped (findings/scan-skipped history)]
@@ -76,9 +84,8 @@
   "`checkers` are the workload's, and `styles` are the nemesis's plot styles."
   [checkers styles]
   (let [rows     (concat (keys (common-checkers)) (sort (keys checkers)))
-        all      (part/merge-distinct
-                   "checkers"
-                   [(common-checkers) checkers {:nodes (nodes/checker)} (plots/checkers styles)])
+        judges   (deciding checkers)
+        all      (part/merge-distinct "checkers" [judges (plots/checkers styles)])
         composed (checker/compose (into {} (for [[k inner] all]
                                              [k (guarded k inner)])))]
     (reify checker/Checker
@@ -90,9 +97,7 @@
               input   (report-input rows test results history)
               {:keys [verdict report]} (report/write! test input)]
           (assoc results
-                 :valid? (verdict/worst (map :valid? (list* verdict
-                                                            (:nodes results)
-                                                            (map results rows))))
+                 :valid? (verdict/worst (map :valid? (cons verdict (map results (keys judges)))))
                  :verdict verdict
                  :report report
                  :inherited-doubts (:inherited-doubts test)))))))

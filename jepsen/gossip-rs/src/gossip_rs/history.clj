@@ -54,7 +54,7 @@
   [call]
   (= :ok (:type call)))
 
-(defn possible?
+(defn ^:excuse possible?
   "Whether a call may have had an effect."
   [call]
   (not= :fail (:type call)))
@@ -100,14 +100,14 @@
           {}
           (filter possible? calls)))
 
-(defn with-first-tries
+(defn ^:excuse with-first-tries
   "Adds :since to each call: the position of its request's first try. A retry
   may get the response of an effect that happened at any time since then."
   [calls]
   (let [first-try (into {} (map (juxt request :from)) (reverse calls))]
     (mapv #(assoc % :since (first-try (request %))) calls)))
 
-(defn merge-retries
+(defn ^:excuse merge-retries
   "Makes one call of each request's tries, from the first try to the first
   response."
   [calls]
@@ -119,12 +119,17 @@
                      (assoc :from (:from (first tries)))))]
     (sort-by :from (map merged tries))))
 
+(defn- ^:excuse stale?
+  "Whether a read may show past states."
+  [{:keys [in out]}]
+  (some #(or (:stale %) (:stale? %)) [in out]))
+
 (defn fresh-read?
-  "Whether a call is a successful read, other than one that may show past states."
-  [{:keys [f in out], :as call}]
+  "Whether a call is a successful read, other than a stale one."
+  [{:keys [f], :as call}]
   (and (ok? call)
        (#{:read-shard :read-run} f)
-       (not-any? #(or (:stale %) (:stale? %)) [in out])))
+       (not (stale? call))))
 
 (defn records
   "Each shard record that a fresh read returned, as [call record]."

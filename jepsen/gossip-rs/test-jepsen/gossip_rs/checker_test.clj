@@ -1,11 +1,9 @@
 (ns gossip-rs.checker-test
   (:require
-   [clojure.java.io :as io]
    [clojure.test :refer [deftest is]]
    [gossip-rs.checker :as checker]
    [gossip-rs.checker.guarantees :as guarantees]
    [gossip-rs.checker.guarantees.exclusivity :as exclusivity]
-   [gossip-rs.checker.nodes :as nodes]
    [gossip-rs.checker.plots :as plots]
    [gossip-rs.fixtures :as fixtures]
    [gossip-rs.history :as h]
@@ -52,25 +50,3 @@
                                {}
                                (fixtures/sequential-history {:f :renew})
                                {}))))))
-
-(deftest a-missing-outcome-is-unknown
-  (let [checker (:coverage (:checkers (coverage/part [:renew :ok] [:renew :lease-expired])))
-        verdict #(:valid? (check checker {} (apply fixtures/sequential-history %&) {}))]
-    (is (true? (verdict {:f :renew} {:f :renew, :error [:lease-expired ""]})))
-    (is (= :unknown (verdict {:f :renew} {:f :renew, :error [:transport ""]})))))
-
-(deftest deaths-and-bad-log-lines-fail-the-run
-  (fixtures/with-folder
-    (fn [folder]
-      (let [write!  (fn [path text]
-                      (doto (io/file folder path) io/make-parents (spit text)))
-            verdict #(:valid? (nodes/check folder ["n1"]))]
-        (write! "deaths.edn" "")
-        (is (= :unknown (verdict)) "without a log")
-        (write! "n1/gossip-worker.log" "started")
-        (is (true? (verdict)))
-        (write! "n1/gossipctl.log" "thread 'main' panicked at")
-        (is (false? (verdict)))
-        (write! "n1/gossipctl.log" "")
-        (write! "deaths.edn" (prn-str {:node "n1", :last-line "bye"}))
-        (is (= ["n1 exited unexpectedly: bye"] (:wrong (nodes/check folder ["n1"]))))))))

@@ -44,14 +44,14 @@
                     :expected (pr-str (expected shard))
                     :found    (pr-str (found shard))})))))
 
-(defn- newest-writes
+(defn- ^:excuse newest-writes
   "A sorted map from a position to the last write in the log that was acknowledged by then."
   [calls]
   (let [writes (sort-by :to (filter (comp :effect :log) calls))
         newest (reductions (partial max-key (comp :index :log)) (first writes) (rest writes))]
     (into (sorted-map) (map vector (map :to writes) newest))))
 
-(defn- check-backup
+(defn- ^:check check-backup
   [writes {{:keys [node index intact?]} :out, :as call}]
   (let [newest (some-> (rsubseq writes < (:from call)) first val)]
     (cond
@@ -65,7 +65,7 @@
                    newest
                    call))))
 
-(defn- check-restore
+(defn- ^:check check-restore
   [{{:keys [differences renewed original restored]} :out, :as call}]
   (let [violation #(h/violation %1 (str "the restored cluster " %2) call)]
     (concat (for [{:keys [shard expected found]} differences]

@@ -17,7 +17,7 @@
   (:import
    (jepsen.history Op)))
 
-(defn- root
+(defn- ^:excuse root
   "Children are named ROOT~N."
   [shard]
   (first (str/split shard #"~")))
@@ -36,7 +36,7 @@
             [(ffirst records)
              (into {} (map (comp (juxt :shard :ids) second)) records)])))
 
-(defn- foreign-ids
+(defn- ^:check foreign-ids
   [writers reads]
   (let [roots (update-vals writers root)]
     (for [[call lists] reads
@@ -75,7 +75,7 @@
     (catch Exception e
       (warn "could not draw Elle's anomalies:" (ex-message e)))))
 
-(defn- anomaly-violations
+(defn- ^:check anomaly-violations
   "One violation for each type of anomaly, with the calls of its first instance."
   [txns {:keys [valid? anomalies]}]
   ;; Elle also lists a search timeout among its anomalies, and is then unknown.

@@ -12,7 +12,7 @@
    [gossip-rs.checker.guarantees.terminal-states :as terminal-states]
    [gossip-rs.history :as h]))
 
-(defn- within-drift-margin?
+(defn- ^:excuse within-drift-margin?
   [margin-ppm history]
   (every? #(<= (abs (- (:rate-ppm % 1000000) 1000000)) margin-ppm)
           (for [{:keys [f value]} history
@@ -28,7 +28,7 @@
                  :checks     (count checks)
                  :violations violations})))
 
-(defn- required
+(defn- ^:excuse required
   "Before version 4 of the pass criteria, not every run split and ended shards."
   [rules]
   (if (<= 4 (or rules 0))

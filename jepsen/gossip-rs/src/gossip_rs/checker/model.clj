@@ -25,15 +25,15 @@
   [{:keys [holder deadline]} clock]
   (and holder clock (< clock deadline)))
 
-(defn- possibly-live?
+(defn- ^:excuse possibly-live?
   [{:keys [holder deadline extended?]} clock]
   (and holder (or extended? (nil? clock) (< clock deadline))))
 
-(defn- fence?
+(defn- ^:excuse fence?
   [shard fence]
   (or (nil? (:fence shard)) (= fence (:fence shard))))
 
-(defn- cursor?
+(defn- ^:excuse cursor?
   [shard cursor]
   (or (= :unknown (:cursor shard)) (= cursor (:cursor shard))))
 
@@ -50,7 +50,7 @@
   [shard]
   (str "the shard is " (name (:status shard))))
 
-(defn- grant
+(defn- ^:check grant
   [shard {:keys [worker fence cursor granted deadline]}]
   (cond
     (not= :active (:status shard))
@@ -78,7 +78,7 @@
     (assoc shard :fence fence, :holder :unknown, :deadline 0, :extended? true)
     "it cannot have happened here"))
 
-(defn- write
+(defn- ^:check write
   [shard f {:keys [fence cursor clock deadline]}]
   (cond
     (not= :active (:status shard))
@@ -110,7 +110,7 @@
   #{:shard-terminal :shard-parked :shard-not-parked :lease-held :fence-mismatch
     :lease-expired :cursor-regression})
 
-(defn- refusal
+(defn- ^:check refusal
   [{:keys [status], :as shard} {:keys [reason fence cursor clock]}]
   (if (case reason
         :shard-terminal    (#{:done :split :cancelled} status)
@@ -125,7 +125,7 @@
     shard
     (str (name reason) " does not apply")))
 
-(defn- read-record
+(defn- ^:check read-record
   "Compares each field that the record has and the model knows."
   [shard record]
   (let [known (-> (select-keys shard [:status :fence :cursor :holder])
@@ -140,7 +140,7 @@
            " instead of " (pr-str (wrong known)))
       (merge shard (select-keys record [:fence :cursor])))))
 
-(defn- unless-parked
+(defn- ^:check unless-parked
   [shard next-state]
   (if (= :parked (:status shard))
     next-state

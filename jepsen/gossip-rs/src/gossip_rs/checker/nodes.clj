@@ -17,7 +17,7 @@
   [file]
   (.isFile (io/file file)))
 
-(defn- deaths
+(defn- ^:check deaths
   [file]
   (distinct (for [line (lines file)
                   :let [death (edn/read-string {:default (fn [_ value] value)} line)]]
@@ -36,7 +36,7 @@
   [folder node program]
   (io/file folder node (str program ".log")))
 
-(defn- log-failures
+(defn- ^:check log-failures
   [folder node]
   (let [patterns (lines (io/resource "bad-log-lines.txt"))]
     (for [program ["gossip-worker" "gossip-scan" "gossipctl"]

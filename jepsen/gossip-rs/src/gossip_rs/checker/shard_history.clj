@@ -18,13 +18,13 @@
          :value (cond-> value
                   (map? (:cursor value)) (update :cursor :key))))
 
-(defn- effect-clock
+(defn- ^:excuse effect-clock
   "The lease clock at a call's effect. A replayed response has a later one."
   [{{:keys [index effect clock]} :log}]
   (when (= index effect)
     clock))
 
-(defn- request-effects
+(defn- ^:excuse request-effects
   "The calls that stand for one request's effects, each from its first try. A later
   success is another effect only if the service had forgotten the op id. It then
   has another fence, or was decided in the log entry of its effect."
@@ -61,9 +61,17 @@
                    (select-keys [:worker :fence :cursor :granted :deadline])
                    (assoc :clock (effect-clock call))))))
 
+(defn- ^:excuse undecided?
+  "Only a refusal with a log position was decided by the state machine."
+  [call]
+  (nil? (:clock (:log call))))
+
+(defn- ^:excuse may-be-over-limit?
+  "In one of the `limited` runs, :lease-held may be about other shards."
+  [limited run reason]
+  (and (= :lease-held reason) (limited run)))
+
 (defn- refusals
-  "Only a refusal with a log position was decided by the state machine. In a run
-  with a limit, :lease-held may be about other shards."
   [calls]
   (let [limited (set (for [call  calls
                            :when (= :set-run-limit (:f call))]
@@ -72,9 +80,9 @@
           :let  [reason (when (sequential? error) (first error))]
           :when (and (= :fail type)
                      (:shard in)
-                     (:clock log)
+                     (not (undecided? call))
                      (model/refusals reason)
-                     (not (and (= :lease-held reason) (limited (:run in)))))]
+                     (not (may-be-over-limit? limited (:run in) reason)))]
       (-> (operation call (:shard in) :refusal
                      (assoc (select-keys in [:fence :cursor])
                             :reason reason
@@ -97,7 +105,7 @@
       (remove (set (fences #{:grant}))
               (range (reduce min seen) (+ 2 (reduce max seen)))))))
 
-(defn- lost-grants
+(defn- ^:excuse lost-grants
   "A request without a response, or its duplicate, may have been granted. Each
   missing fence may then belong to such a grant, and so may the shard's first.
   `unanswered` has those requests by shard, and the claims under nil."

@@ -5,7 +5,7 @@
   (:require
    [gossip-rs.history :as h]))
 
-(defn- done-bounds
+(defn- ^:excuse done-bounds
   "Returns a function from a log index to the lowest and highest possible number
   of done shards. A request without a logged response may have taken effect."
   [calls run]
@@ -20,7 +20,7 @@
       (let [done (or (some-> (rsubseq done-at <= index) first val) 0)]
         [done (+ done uncertain)]))))
 
-(defn- check-watch
+(defn- ^:check check-watch
   [bounds {{:keys [node events expected]} :out, :as call}]
   (let [violation #(h/violation %1 (str "a watch at " node " " %2) call)]
     (concat

@@ -44,7 +44,7 @@
         outcome (create! conn via (assoc run :op-id op-id))]
     {:outcome outcome, :exists? (exists? conn run)}))
 
-(defn- violation
+(defn- ^:check violation
   [{{:keys [via outcome exists?]} :value, index :index}]
   (when (= outcome (if exists? :rejected :created))
     {:id      (if exists? "L" "S8")

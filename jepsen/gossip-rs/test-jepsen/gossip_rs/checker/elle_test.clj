@@ -15,20 +15,8 @@
          (for [ids lists]
            {:f :read-shard, :in {:shard "s"}, :out {:ids ids}})))
 
-(deftest reads-must-show-every-earlier-checkpoint
-  (is (true? (:valid? (elle/check (history [1 2]) nil))))
-  (let [{:keys [valid? violations]} (elle/check (history [1] [1 2]) nil)]
-    (is (false? valid?))
-    (is (= [[3 5]] (map :at violations)))))
-
-(deftest an-id-that-no-worker-wrote-is-a-violation
-  (let [{:keys [valid? violations]} (elle/check (history [1 2 9]) nil)]
-    (is (false? valid?))
-    (is (re-find #"no worker wrote to it: 9" (:message (first violations))))))
-
-(deftest a-duplicated-id-is-a-violation
-  (is (some #{{:id "L", :message "checkpoint lists show duplicate-elements", :at [5]}}
-            (:violations (elle/check (history [1 2 2]) nil)))))
+(deftest a-violation-has-the-calls-of-its-anomaly
+  (is (= [[3 5]] (map :at (:violations (elle/check (history [1] [1 2]) nil))))))
 
 (deftest the-verdict-does-not-depend-on-graphviz
   (fixtures/with-folder
@@ -41,6 +29,3 @@
   (with-redefs [list-append/check (constantly {:valid?    :unknown
                                                :anomalies {:cycle-search-timeout [{}]}})]
     (is (= [:unknown []] ((juxt :valid? :violations) (elle/check (history) nil))))))
-
-(deftest a-history-without-checkpoints-is-unknown
-  (is (= :unknown (:valid? (elle/check [] nil)))))

@@ -43,17 +43,6 @@
     (is (contains? (violated history) id) name)
     (is (false? (:valid? (check history))) name)))
 
-(deftest beliefs-are-checked-only-within-the-drift-margin
-  (let [with-rate (fn [rate]
-                    (cons {:process :nemesis
-                           :type    :info
-                           :f       :skew
-                           :value   {"n1" {:wall-ms 0, :rate-ppm rate}}
-                           :time    0}
-                          (fixtures/bad-history "S1-belief-outlives-takeover")))]
-    (is (= #{"S1"} (violated (with-rate 1050000))))
-    (is (= #{} (violated (with-rate 1200000))))))
-
 (deftest an-empty-history-is-unknown
   (let [result (check [])]
     (is (= :unknown (:valid? result)))

@@ -10,7 +10,7 @@
   [call]
   (and (h/ok? call) (= :renew (:f call))))
 
-(defn- may-release?
+(defn- ^:excuse may-release?
   [call]
   (and (h/possible? call)
        (#{:release :complete :park :split-replace} (:f call))))
@@ -34,31 +34,40 @@
   [calls]
   (keep lease (sort-by key (dissoc (group-by h/fence calls) nil))))
 
-(defn- overlap
-  [shard beliefs? [a b]]
-  (let [released?      (some #(< (:since %) (:to (:call b))) (:releases a))
-        believed-until (reduce min (:believed-until a) (map :began (:releases a)))]
-    (cond
-      (and (not released?) (< (:granted b) (:deadline a)))
-      (violation (str shard ": fence " (:fence b) " was granted "
-                      (- (:deadline a) (:granted b)) " ms before the lease with fence "
-                      (:fence a) " expired")
-                 (:call a)
-                 (:call b))
+(defn- ^:excuse released-before?
+  "Whether a release of lease `a` was requested before the grant of `b` returned."
+  [a b]
+  (some #(< (:since %) (:to (:call b))) (:releases a)))
 
-      (and beliefs? (< (:believed-from b) believed-until))
-      (violation (str shard ": fence " (:fence b) " was granted while the holder"
-                      " of fence " (:fence a) " still relied on its lease")
-                 (:call a)
-                 (:call b)))))
+(defn- ^:excuse relied-until
+  "A holder stops relying on its lease when it requests a release."
+  [{:keys [believed-until releases]}]
+  (reduce min believed-until (map :began releases)))
 
-(defn- shared-fences
+(defn- ^:check lease-overlap
+  [shard a b]
+  (when (and (< (:granted b) (:deadline a)) (not (released-before? a b)))
+    (violation (str shard ": fence " (:fence b) " was granted "
+                    (- (:deadline a) (:granted b)) " ms before the lease with fence "
+                    (:fence a) " expired")
+               (:call a)
+               (:call b))))
+
+(defn- ^:check belief-overlap
+  [shard a b]
+  (when (< (:believed-from b) (relied-until a))
+    (violation (str shard ": fence " (:fence b) " was granted while the holder"
+                    " of fence " (:fence a) " still relied on its lease")
+               (:call a)
+               (:call b))))
+
+(defn- ^:check shared-fences
   [shard calls]
   (for [[fence grants] (group-by h/fence (filter h/grant? calls))
         :when          (next (distinct (map (comp :worker :in) grants)))]
     (apply violation (str shard ": fence " fence " belongs to two workers") grants)))
 
-(defn- section-overlaps
+(defn- ^:check section-overlaps
   "One result for each pair of consecutive sections: a violation or nil."
   [shard calls]
   (for [[a b] (->> calls
@@ -74,8 +83,10 @@
   [beliefs? calls]
   (mapcat (fn [[shard calls]]
             (concat (shared-fences shard calls)
-                    (map (partial overlap shard beliefs?)
-                         (partition 2 1 (leases calls)))
+                    (for [[a b] (partition 2 1 (leases calls))]
+                      (or (lease-overlap shard a b)
+                          (when beliefs?
+                            (belief-overlap shard a b))))
                     (when beliefs?
                       (section-overlaps shard calls))))
           (h/by-shard calls)))

@@ -30,22 +30,24 @@
       (or (some-> (get highest shard) (rsubseq < position) first val)
           0))))
 
-(defn- repeated-fences
+(defn- ^:check repeated-fences
   [calls]
   (for [[[shard fence] grants] (group-by (juxt h/shard h/fence) (filter h/grant? calls))
         :when (next (distinct (keep (comp :op-id :in) grants)))]
     (apply violation (str shard ": fence " fence " was granted twice") grants)))
 
-(defn check
+(defn- ^:check old-fences
   [calls]
   (let [known-fence (known-fences calls)]
-    (concat
-      (repeated-fences calls)
-      (for [{:keys [f since], :as call} calls
-            :let  [fence (h/fence call)]
-            :when (and fence (h/ok? call) (or (h/grants f) (h/writes f)))
-            :let  [known (known-fence (h/shard call) since)]]
-        (when (if (h/grants f) (<= fence known) (< fence known))
-          (violation (str (h/shard call) ": " (name f) " succeeded with fence " fence
-                          ", although the fence was already " known)
-                     call))))))
+    (for [{:keys [f since], :as call} calls
+          :let  [fence (h/fence call)]
+          :when (and fence (h/ok? call) (or (h/grants f) (h/writes f)))
+          :let  [known (known-fence (h/shard call) since)]]
+      (when (if (h/grants f) (<= fence known) (< fence known))
+        (violation (str (h/shard call) ": " (name f) " succeeded with fence " fence
+                        ", although the fence was already " known)
+                   call)))))
+
+(defn check
+  [calls]
+  (concat (repeated-fences calls) (old-fences calls)))

@@ -28,7 +28,7 @@
           []
           (sort-by (comp str :start) ranges)))
 
-(defn- check-split
+(defn- ^:check check-split
   [{:keys [f in out], :as call}]
   (let [children           (:children out)
         [requested actual] (if (= :split-residual f)
@@ -42,7 +42,7 @@
                       " created boundaries at " (str/join ", " (distinct actual)))
                  call))))
 
-(defn- registered-before?
+(defn- ^:excuse registered-before?
   "A registration without a response may still take effect at any time."
   [registrations read]
   (and (seq registrations)
@@ -50,7 +50,7 @@
                  (some #(and (h/ok? %) (< (:to %) (:from read))) tries))
                (vals (group-by h/request registrations)))))
 
-(defn- check-read
+(defn- ^:check check-read
   [registrations {:keys [in out], :as read}]
   (let [expected (union (distinct (mapcat (comp :shards :in) registrations)))
         actual   (union (remove #(= :split (:status %)) (:shards out)))]

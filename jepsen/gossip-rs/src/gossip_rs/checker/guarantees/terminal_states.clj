@@ -52,7 +52,7 @@
   [{:keys [status]}]
   (str " after it had ended" (when status (str " as " (name status)))))
 
-(defn- late-mutations
+(defn- ^:check late-mutations
   [ends calls]
   (for [{:keys [f in since], :as call} (filter h/ok? calls)
         :let  [end (ends (cond
@@ -68,7 +68,7 @@
                  (:call end)
                  call))))
 
-(defn- late-reads
+(defn- ^:check late-reads
   [ends calls]
   (for [[call {:keys [shard status]}] (h/records calls)
         :let  [end (ends shard)]
@@ -78,13 +78,13 @@
                  (:call end)
                  call))))
 
-(defn- repeated-ends
+(defn- ^:check repeated-ends
   [calls]
   (for [[shard ends] (h/by-shard (filter #(and (h/ok? %) (shard-ends (:f %))) calls))]
     (when (next (distinct (map h/request ends)))
       (apply violation (str shard ": ended twice") ends))))
 
-(defn- early-deletions
+(defn- ^:check early-deletions
   [calls]
   (let [run        (comp :run :in)
         registered (set (map run (filter #(= :register (:f %)) calls)))
@@ -96,7 +96,7 @@
       (when (not-any? #(< (:since %) (:to call)) (ends (run call)))
         (violation (str (run call) ": was deleted before it had ended") call)))))
 
-(defn- unfinished-shards
+(defn- ^:check unfinished-shards
   [calls]
   (for [{:keys [f in out], :as call} (filter h/fresh-read? calls)
         :when (and (= :read-run f) (terminal (:status out)))]
