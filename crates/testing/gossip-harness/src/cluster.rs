@@ -2,6 +2,8 @@
 
 mod certs;
 pub mod damage;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod local;
 pub mod logs;
 pub mod machine;

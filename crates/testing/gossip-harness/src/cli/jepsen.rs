@@ -22,7 +22,7 @@ use super::refuse;
 use crate::cluster::{Tuning, logs};
 use crate::load::scan;
 use crate::load::side_load::large_writes;
-use crate::record::result::{self, DIGEST, NODE, QUIET, RunResult};
+use crate::record::result::{self, Check, RunResult};
 use crate::record::store::Folder;
 use crate::run::mutants::{self, ELLE, KNOSSOS};
 use crate::run::node_load::NodeLoad;
@@ -226,8 +226,9 @@ impl RunMetadata {
             let entry = RunMetadata(entry.clone());
             let name = history::name(entry.get("name")?);
             // The file identifies the suite's own checkers only by name. Neither field can improve a verdict.
+            let is_of_cluster = [Check::Digest, Check::Quiet].map(Check::id).contains(&&*name);
             Ok(Checker {
-                source: if matches!(&*name, DIGEST | QUIET) { Source::Cluster } else { Source::History },
+                source: if is_of_cluster { Source::Cluster } else { Source::History },
                 guarantee: matches!(&*name, KNOSSOS | ELLE).then_some(Invariant::L),
                 name: name.into_owned(),
                 validity,
@@ -345,7 +346,7 @@ fn add_clojure_findings(
         match (Invariant::from_id(&id), excuse) {
             (Some(Invariant::S6), Some(excuse)) => diagnostics.missing_evidence.push(excuse),
             (Some(guarantee), _) => found.add_violation(guarantee, violation),
-            (None, _) if id == NODE => diagnostics.system.push(format!("VIOLATION {message}")),
+            (None, _) if id == Check::Node.id() => diagnostics.system.push(format!("VIOLATION {message}")),
             (None, _) => found.add_violation(Invariant::Workload, Violation { message, ..violation }),
         }
     }

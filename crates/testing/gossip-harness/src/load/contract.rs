@@ -32,7 +32,7 @@ use self::tenant::Tenant;
 use self::wire::{Failed, Wire};
 use crate::load::workload::NodeAddress;
 use crate::record::coverage::Coverage;
-use crate::record::result::CONTRACT;
+use crate::record::result::Check;
 use crate::rng::Stream;
 
 /// The start of the names of this load's tenants.
@@ -102,12 +102,12 @@ impl Contract {
             Ok(None) => (Validity::True, format!("{} responses", self.wire.checked())),
             Err(panic) => (Validity::Unknown, panic.to_string()),
         };
-        Some(Checker::new(CONTRACT, verdict, detail))
+        Some(Checker::new(Check::Contract.id(), verdict, detail))
     }
 }
 
 fn failure(guarantee: Option<Invariant>, detail: String) -> Checker {
-    Checker { guarantee, ..Checker::new(CONTRACT, Validity::False, detail) }
+    Checker { guarantee, ..Checker::new(Check::Contract.id(), Validity::False, detail) }
 }
 
 /// Returns the cluster level, once it is at least [`LEVEL`].

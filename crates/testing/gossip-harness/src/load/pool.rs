@@ -8,13 +8,12 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use gossip_check::guarantees::Invariant::S1;
 use gossip_check::history::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::load::gossipctl::{Script, Settings, Supervised, failure};
-use crate::record::finding::Finding;
+use crate::record::finding::{Finding, LoadCheck};
 use crate::rng::Stream;
 
 const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-owner");
@@ -269,7 +268,7 @@ impl Pool {
         while let Some((item, worker)) = self.observe().await?.first() {
             if Instant::now() > deadline {
                 let message = format!("{item} still runs {ORPHAN_TIMEOUT:?} after {worker} was killed");
-                self.orphan = Some(Finding::of(S1, message));
+                self.orphan = Some(Finding::of(LoadCheck::CommandStops, message));
                 break;
             }
         }

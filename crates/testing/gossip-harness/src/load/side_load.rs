@@ -10,13 +10,14 @@ pub mod large_writes;
 mod overtaking;
 mod pages;
 pub mod restore;
+#[cfg(test)]
+mod table;
 mod waits;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use gossip_check::guarantees::Invariant;
 use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec, Tls};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -26,7 +27,7 @@ use crate::faults::proxy::Link;
 use crate::load::workload::NodeAddress;
 use crate::record::coverage::Coverage;
 use crate::record::events::Events;
-use crate::record::finding::Finding;
+use crate::record::finding::{Finding, LoadCheck};
 use crate::record::recorder::Recorder;
 use crate::rng::Stream;
 
@@ -73,11 +74,11 @@ impl Context {
 struct Violations(Arc<Mutex<Vec<Finding>>>);
 
 impl Violations {
-    /// A bug may affect every call, so only the first few violations of each guarantee are kept.
+    /// A bug may affect every call, so only the first few violations of each check are kept.
     const KEPT: usize = 5;
 
-    fn add(&self, guarantee: Invariant, message: String) {
-        self.keep(Finding::of(guarantee, message));
+    fn add(&self, check: LoadCheck, message: String) {
+        self.keep(Finding::of(check, message));
     }
 
     /// Adds a failure that no guarantee describes.
@@ -87,7 +88,7 @@ impl Violations {
 
     fn keep(&self, violation: Finding) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.iter().filter(|kept| kept.guarantee == violation.guarantee).count() < Self::KEPT {
+        if all.iter().filter(|kept| kept.check == violation.check).count() < Self::KEPT {
             all.push(violation);
         }
     }

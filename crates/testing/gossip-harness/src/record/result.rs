@@ -8,6 +8,7 @@ use gossip_check::history::Op;
 use gossip_check::judge::{Checker, Doubt, Source, Validity, Verdict};
 use gossip_check::report::{RunInfo, failed_properties, injected_faults, passed_checks, substitutes};
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 /// The file's name in a run's folder.
 pub const FILE: &str = "result.json";
@@ -15,18 +16,30 @@ pub const FILE: &str = "result.json";
 /// The number of reasons of each kind that a result lists. The report has all.
 const MAX_REASONS: usize = 20;
 
-/// In [`RunResult::violated`], a node that crashed or logged an error.
-pub const NODE: &str = "node";
-/// The checker that compares the nodes' states after the load.
-pub const DIGEST: &str = "digest";
-/// The checker of the contract load.
-pub const CONTRACT: &str = "contract";
-/// The checks that the other loads make themselves.
-pub const LOAD: &str = "load";
-/// The checker that repeats the run's membership changes.
-pub const MEMBERSHIP: &str = "membership";
-/// The checker of the quiet phase.
-pub const QUIET: &str = "quiet";
+/// A check of the running nodes, which the history cannot replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "lowercase")]
+pub enum Check {
+    /// No node crashes or logs an error.
+    Node,
+    /// The nodes' states are equal after the load.
+    Digest,
+    /// The contract load gets the responses that its model predicts.
+    Contract,
+    /// The checks that the other loads make themselves.
+    Load,
+    /// The run's membership changes get their first responses again.
+    Membership,
+    /// The rules of the quiet phase.
+    Quiet,
+}
+
+impl Check {
+    /// Its name in [`RunResult::violated`], and that of its checker.
+    pub fn id(self) -> &'static str {
+        self.into()
+    }
+}
 
 /// The outcome of one run.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -43,9 +56,7 @@ pub struct RunResult {
     pub seed: u64,
     /// The command that repeats the run.
     pub reproduction: String,
-    /// The ids of the violated guarantees, sorted. `L` is linearizability,
-    /// and `node` a node that crashed or logged an error.
-    /// [`DIGEST`], [`CONTRACT`], [`LOAD`], [`MEMBERSHIP`] and [`QUIET`] stand for their checkers' findings.
+    /// The ids of the violated guarantees and of each failed [`Check`], sorted. `L` is linearizability.
     pub violated: Vec<String>,
     /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
@@ -148,7 +159,7 @@ pub fn failed_checkers(checkers: &[Checker], node_failures: &[String]) -> Vec<St
 fn violated(verdict: &Verdict) -> Vec<String> {
     let mut ids: Vec<String> = verdict.violations().map(|(id, _)| id.to_string()).collect();
     if !verdict.diagnostics.system.is_empty() {
-        ids.push(NODE.into());
+        ids.push(Check::Node.id().into());
     }
     let of_cluster = verdict.checkers.iter().filter(|checker| checker.source == Source::Cluster);
     ids.extend(of_cluster.filter(|checker| checker.validity == Validity::False).map(|checker| checker.name.clone()));

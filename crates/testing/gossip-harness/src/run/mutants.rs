@@ -17,7 +17,7 @@ use gossip_check::guarantees::Invariant::{self, A1, A2, A3, A4, A5, G1, G2, L, S
 use crate::faults::schedule::{Action, FaultTarget, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::load::workload::Kind;
 use crate::load::{job, lock, scan};
-use crate::record::result::{CONTRACT, DIGEST, NODE, RunResult};
+use crate::record::result::{Check, RunResult};
 
 /// The rows of Jepsen's checkers in a report.
 pub(crate) const KNOSSOS: &str = "Knossos";
@@ -35,8 +35,8 @@ pub struct Planted {
     pub nemesis: Nemesis,
     /// The run must violate one of these guarantees, or fail one of `cluster_checks`.
     pub violates: &'static [Invariant],
-    /// [`NODE`] is listed only if the bug makes a node stop itself.
-    cluster_checks: &'static [&'static str],
+    /// [`Check::Node`] is listed only if the bug makes a node stop itself.
+    cluster_checks: &'static [Check],
     /// For a bug of [`OF_PROPERTIES`], the property whose row must fail.
     pub property: Option<&'static str>,
     /// The checkers in Clojure whose own rows must fail, each with the guarantee that it must report.
@@ -68,11 +68,11 @@ impl Planted {
 
     /// The entries of [`RunResult::violated`] that show this bug.
     pub fn expected(&self) -> impl Iterator<Item = &'static str> {
-        self.violates.iter().map(|guarantee| guarantee.id()).chain(self.cluster_checks.iter().copied())
+        self.violates.iter().map(|guarantee| guarantee.id()).chain(self.cluster_checks.iter().map(|check| check.id()))
     }
 
     /// The same bug, which these checks of the running nodes may find instead.
-    const fn or(self, cluster_checks: &'static [&'static str]) -> Planted {
+    const fn or(self, cluster_checks: &'static [Check]) -> Planted {
         Planted { cluster_checks, ..self }
     }
 
@@ -91,7 +91,7 @@ impl Planted {
 
     /// Whether the Jepsen tier must catch this bug too.
     pub fn is_for_jepsen(&self) -> bool {
-        (is_node_bug(self.name) || self.name == lock::IGNORES_FENCE) && self.cluster_checks != [CONTRACT]
+        (is_node_bug(self.name) || self.name == lock::IGNORES_FENCE) && self.cluster_checks != [Check::Contract]
     }
 
     /// The planner for this bug's runs.
@@ -138,7 +138,7 @@ const fn of_scanner(name: &'static str) -> Planted {
 
 /// A bug that only the contract load reaches. The Jepsen tier has no such load.
 const fn of_contract(name: &'static str) -> Planted {
-    Planted { min_time_limit: 30, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[]).or(&[CONTRACT]) }
+    Planted { min_time_limit: 30, ..row(name, Kind::ShardAcquisition, Nemesis::None, &[]).or(&[Check::Contract]) }
 }
 
 const fn always(row: Planted) -> Planted {
@@ -197,13 +197,13 @@ pub const ALL: &[Planted] = &[
     row("ack-before-sync", Kind::CrashRecovery, Nemesis::KillRandomNode, &[S8, S2, L]),
     row("ack-before-commit", Kind::FullPartition, Nemesis::PartitionRandomHalves, &[S8, S2, L]),
     // The node detects that acknowledged entries are missing, and stops.
-    row("restart-drops-tail", Kind::CrashRecovery, Nemesis::KillRandomNode, &[S8, S2, L]).or(&[NODE]),
+    row("restart-drops-tail", Kind::CrashRecovery, Nemesis::KillRandomNode, &[S8, S2, L]).or(&[Check::Node]),
     // A new node catches up from a snapshot, and then receives retries of requests that other nodes have answered.
-    row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &[S5, S2, L]).or(&[NODE]),
+    row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &[S5, S2, L]).or(&[Check::Node]),
     // A restarted node rebuilds its op logs from a snapshot.
-    row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[]).or(&[DIGEST, CONTRACT]),
+    row("oplog-order-lost", Kind::CrashRecovery, Nemesis::KillRandomNode, &[]).or(&[Check::Digest, Check::Contract]),
     // The nodes compare their states after each restart, and log a difference as an error.
-    row("entry-applied-differently", Kind::CrashRecovery, Nemesis::KillRandomNode, &[]).or(&[NODE]),
+    row("entry-applied-differently", Kind::CrashRecovery, Nemesis::KillRandomNode, &[]).or(&[Check::Node]),
     of_contract("limit-off-by-one"),
     of_contract("lease-length-unchecked"),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &[L, S7, S8, S2]),
@@ -233,9 +233,9 @@ pub const ALL: &[Planted] = &[
     of_narrow_links("heartbeats-behind-entries"),
     of_narrow_links("transfer-time-ignored"),
     // A node that finds durable writes missing refuses to start.
-    always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[NODE])),
-    row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[NODE]),
-    row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[NODE]),
+    always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[Check::Node])),
+    row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[Check::Node]),
+    row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &[S8, S2, L]).or(&[Check::Node]),
     Planted { nemesis: Nemesis::PowerLoss, ..of_scanner("scan-page-no-sync") },
     of_scanner("scan-checkpoint-before-store"),
     always(Planted { failing_seed: Some(842_242_047), ..of_scanner("scan-report-reads-orphans") }),

@@ -4,10 +4,14 @@
 //! The rules compare counts, so they need no idle machine. A tier samples its nodes until two consecutive samples meet
 //! them, or until its tries are used up.
 
+#[cfg(test)]
+mod table;
+
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use gossip_check::judge::Validity;
+use strum::VariantArray;
 
 /// Shorter runs have no quiet phase, because it would take much of their time.
 pub const MIN_TIME_LIMIT_S: u64 = 20;
@@ -19,16 +23,52 @@ pub const TRIES: u32 = 12;
 /// The gauge that a tier adds to a node's own metrics.
 pub const OPEN_FILES: &str = "open_files";
 
-/// How much each value may change between two samples. The leader still logs an entry when a lock or a lease expires.
-const CHANGES: [(&str, f64); 2] = [("gossip_raft_term", 0.0), ("gossip_raft_commit_index", 3.0)];
+/// A value that the quiet phase limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(super) enum Rule {
+    Term,
+    CommitIndex,
+    RequestsInFlight,
+    RequestBytes,
+    Waiters,
+    Connections,
+    OpenFiles,
+    StoreBytes,
+    /// Only the local tier checks it, after the nodes have stopped.
+    DatabaseBytes,
+}
 
-/// The files of the store, the listeners and the runtime.
-const OWN_FILES: f64 = 32.0;
-/// The connections to one peer, in each direction.
-const PEER_CONNECTIONS: f64 = 4.0;
-/// The manual's allowance for the data folder: this many times the state, the log, and a fixed part.
-const STATE_COPIES: f64 = 5.0;
-const FIXED_STORE_BYTES: f64 = (100 << 20) as f64;
+/// A part of a rule's bound.
+#[derive(Clone, Copy, Debug, VariantArray)]
+enum Allowance {
+    /// The log entries between two samples. The leader still logs one when a lock or a lease expires.
+    ExpiryEntries,
+    /// The files of the store, the listeners and the runtime.
+    OwnFiles,
+    /// The connections to one peer, in each direction.
+    PeerConnections,
+    /// The manual allows the data folder this many times the state, the log, and a fixed part.
+    StateCopies,
+    /// That fixed part.
+    FixedStoreBytes,
+    /// A database holds the current snapshot and the next one, and may hold an incomplete one.
+    StoredSnapshots,
+    /// The database's other records, and a snapshot that no node has logged.
+    OtherDatabaseBytes,
+}
+
+impl Allowance {
+    fn amount(self) -> f64 {
+        f64::from(match self {
+            Allowance::ExpiryEntries | Allowance::StoredSnapshots => 3,
+            Allowance::OwnFiles => 32,
+            Allowance::PeerConnections => 4,
+            Allowance::StateCopies => 5,
+            Allowance::FixedStoreBytes => 100 << 20,
+            Allowance::OtherDatabaseBytes => 64 << 10,
+        })
+    }
+}
 
 /// Two consecutive samples of one node, in Prometheus's text format.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +90,7 @@ pub fn violations(nodes: &[Samples<'_>], clients: usize) -> Result<Vec<String>> 
     for samples in nodes {
         let found =
             of_node(samples, nodes.len() - 1, clients).with_context(|| format!("the metrics of {}", samples.node))?;
-        all.extend(found.iter().map(|violation| format!("{}: {violation}", samples.node)));
+        all.extend(found.iter().map(|(_, message)| format!("{}: {message}", samples.node)));
     }
     Ok(all)
 }
@@ -64,32 +104,45 @@ pub fn verdict(found: Result<Vec<String>>) -> (Validity, String) {
     }
 }
 
-fn of_node(samples: &Samples<'_>, peers: usize, clients: usize) -> Result<Vec<String>> {
+fn of_node(samples: &Samples<'_>, peers: usize, clients: usize) -> Result<Vec<(Rule, String)>> {
     let now = |name| total(samples.after, name);
     let mut found = Vec::new();
-    for (name, allowed) in CHANGES {
+    for (rule, name, allowed) in [
+        (Rule::Term, "gossip_raft_term", 0.0),
+        (Rule::CommitIndex, "gossip_raft_commit_index", Allowance::ExpiryEntries.amount()),
+    ] {
         let before = total(samples.before, name)?;
         let after = now(name)?;
         if (after - before).abs() > allowed {
-            found.push(format!("{name} went from {before} to {after} without load"));
+            found.push((rule, format!("{name} went from {before} to {after} without load")));
         }
     }
-    let peer_connections = PEER_CONNECTIONS * peers as f64;
-    let store_bytes = STATE_COPIES * now("gossip_state_bytes")? + now("gossip_raft_log_bytes")? + FIXED_STORE_BYTES;
-    for (name, bound) in [
-        ("gossip_requests_in_flight", 0.0),
-        ("gossip_requests_bytes", 0.0),
-        ("gossip_waiters", 0.0),
-        ("gossip_connections", peer_connections + clients as f64),
-        (OPEN_FILES, OWN_FILES + peer_connections + now("gossip_connections")?),
-        ("gossip_store_bytes", store_bytes),
+
+    let peer_connections = Allowance::PeerConnections.amount() * peers as f64;
+    let state_copies = Allowance::StateCopies.amount() * now("gossip_state_bytes")?;
+    let store_bytes = state_copies + now("gossip_raft_log_bytes")? + Allowance::FixedStoreBytes.amount();
+    let open_files = Allowance::OwnFiles.amount() + peer_connections + now("gossip_connections")?;
+    for (rule, name, bound) in [
+        (Rule::RequestsInFlight, "gossip_requests_in_flight", 0.0),
+        (Rule::RequestBytes, "gossip_requests_bytes", 0.0),
+        (Rule::Waiters, "gossip_waiters", 0.0),
+        (Rule::Connections, "gossip_connections", peer_connections + clients as f64),
+        (Rule::OpenFiles, OPEN_FILES, open_files),
+        (Rule::StoreBytes, "gossip_store_bytes", store_bytes),
     ] {
         let value = now(name)?;
         if value > bound {
-            found.push(format!("{name} is {value} without load (bound {bound})"));
+            found.push((rule, format!("{name} is {value} without load (bound {bound})")));
         }
     }
     Ok(found)
+}
+
+/// The violation, if a stopped node's database holds more than a few snapshots' worth of `bytes`.
+pub(super) fn of_database(bytes: u64, largest_snapshot: u64) -> Option<(Rule, String)> {
+    let snapshots = Allowance::StoredSnapshots.amount() * largest_snapshot as f64;
+    let bound = snapshots + Allowance::OtherDatabaseBytes.amount();
+    (bytes as f64 > bound).then(|| (Rule::DatabaseBytes, format!("its database holds {bytes} bytes (bound {bound})")))
 }
 
 /// The sum of a metric over its labels. A gauge that has fallen below zero has lost count, so its sign is ignored.
@@ -97,44 +150,4 @@ fn total(sample: &str, name: &str) -> Result<f64> {
     let lines = sample.lines().filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{'])));
     let values = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).filter(|value| !value.is_nan());
     values.map(f64::abs).reduce(|sum, value| sum + value).with_context(|| format!("{name} is missing"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const AT_REST: &str = "# TYPE gossip_raft_term gauge\ngossip_raft_term 2\ngossip_raft_commit_index 70\n\
-        gossip_state_bytes 1000000\ngossip_raft_log_bytes 500\ngossip_store_bytes 105000000\n\
-        gossip_requests_in_flight 0\ngossip_waiters 0\ngossip_requests_bytes{kind=\"arriving\"} 0\n\
-        gossip_requests_bytes{kind=\"reads\"} 0\ngossip_connections{tls=\"no\"} 5\nopen_files 37\n";
-
-    fn after(old: &str, new: &str) -> Result<Vec<String>> {
-        violations(&[Samples { node: "n1", before: AT_REST, after: &AT_REST.replace(old, new) }], 5)
-    }
-
-    #[test]
-    fn each_rule_names_its_metric() {
-        assert_eq!(after("index 70", "index 71").unwrap(), [""; 0]);
-        for (old, new, metric) in [
-            ("term 2", "term 3", "gossip_raft_term"),
-            ("index 70", "index 80", "gossip_raft_commit_index"),
-            ("flight 0", "flight 1", "gossip_requests_in_flight"),
-            ("waiters 0", "waiters -1", "gossip_waiters"),
-            ("reads\"} 0", "reads\"} 4096", "gossip_requests_bytes"),
-            ("} 5", "} 6", "gossip_connections"),
-            ("files 37", "files 38", OPEN_FILES),
-            ("state_bytes 1000000", "state_bytes 1000", "gossip_store_bytes"),
-        ] {
-            let found = after(old, new).unwrap();
-            assert!(matches!(&found[..], [only] if only.starts_with(&format!("n1: {metric} "))), "{found:?}");
-        }
-    }
-
-    #[test]
-    fn a_missing_metric_is_no_pass() {
-        for line in ["", "gossip_waiters_total 0", "gossip_waiters NaN", "gossip_waiters"] {
-            let error = after("gossip_waiters 0", line).unwrap_err();
-            assert_eq!(format!("{error:#}"), "the metrics of n1: gossip_waiters is missing");
-        }
-    }
 }

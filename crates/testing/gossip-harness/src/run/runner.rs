@@ -8,6 +8,8 @@ mod finish;
 mod programs;
 mod results;
 mod stage;
+#[cfg(test)]
+mod table;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};

@@ -4,7 +4,7 @@ use gossip_check::judge::{Checker, Validity};
 use gossip_client::{Client, Error, OpId, Reason};
 
 use super::Cluster;
-use crate::record::result::MEMBERSHIP;
+use crate::record::result::Check;
 
 /// The service remembers 64 changes. Those without a response are not in the harness's list.
 const REPEATED: usize = 16;
@@ -71,6 +71,6 @@ impl Cluster {
             Ok(Some(wrong)) => (Validity::False, wrong),
             Err(error) => (Validity::Unknown, format!("cannot repeat the changes: {error:#}")),
         };
-        Some(Checker::new(MEMBERSHIP, verdict, detail))
+        Some(Checker::new(Check::Membership.id(), verdict, detail))
     }
 }

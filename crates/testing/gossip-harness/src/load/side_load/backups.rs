@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use gossip_check::guarantees::Invariant::S8;
 use gossip_client::{Client, Consistency, Error, with_place};
 use gossip_common::backup::Check;
 use tokio::time::sleep;
 
 use super::{Context, Violations, release_nothing};
 use crate::record::events::Event;
+use crate::record::finding::LoadCheck;
 
 /// The time between backups, which is shorter than most faults.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -31,7 +31,9 @@ pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Res
                     context.coverage.checked("ClusterService/Backup");
                 }
                 Ok(false) => {}
-                Err(problem) => violations.add(S8, format!("a linearizable backup from {} {problem}", node.name)),
+                Err((check, problem)) => {
+                    violations.add(check, format!("a linearizable backup from {} {problem}", node.name))
+                }
             }
         }
     }
@@ -48,39 +50,17 @@ pub(super) async fn download(client: Client) -> Result<Vec<u8>, Error> {
 
 /// Returns `false` for an incomplete backup:
 /// a node that stops ends the stream early, and no program accepts the result.
-fn check(backup: &[u8], committed: u64) -> Result<bool, String> {
+pub(super) fn check(backup: &[u8], committed: u64) -> Result<bool, (LoadCheck, String)> {
     if gossip_common::backup::head(backup).is_ok_and(|(_, length)| (backup.len() as u64) < length) || backup.is_empty()
     {
         return Ok(false);
     }
     let mut check = Check::default();
     check.feed(backup);
-    let index = check.end().map_err(|problem| format!("is invalid: {problem}"))?.index;
+    let index = check.end().map_err(|problem| (LoadCheck::BackupValid, format!("is invalid: {problem}")))?.index;
     if index < committed {
-        return Err(format!("ends at entry {index}, but entry {committed} was committed before it was requested"));
+        let problem = format!("ends at entry {index}, but entry {committed} was committed before it was requested");
+        return Err((LoadCheck::BackupCurrent, problem));
     }
     Ok(true)
-}
-
-#[cfg(test)]
-mod tests {
-    use gossip_common::backup::{FORMAT, MARK};
-    use sha2::{Digest, Sha256};
-
-    use super::*;
-
-    #[test]
-    fn a_stale_or_corrupt_backup_is_a_violation_and_an_incomplete_one_is_ignored() {
-        let head = serde_json::json!({
-            "cluster": "c", "index": 7, "term": 1, "level": 1, "lease_clock_ms": 0, "members": [], "runs": 0, "shards": 0,
-            "bytes": 5, "build": "",
-        });
-        let mut backup = format!("{MARK}{FORMAT}\n{head}\nstate").into_bytes();
-        backup.extend(Sha256::digest(&backup));
-        assert_eq!(check(&backup, 7), Ok(true));
-        assert!(check(&backup, 8).unwrap_err().starts_with("ends at entry 7"));
-        assert_eq!(check(&backup[..backup.len() - 1], 7), Ok(false));
-        *backup.last_mut().unwrap() ^= 1;
-        assert!(check(&backup, 7).unwrap_err().starts_with("is invalid"));
-    }
 }

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use gossip_check::guarantees::Invariant::{L, S6, S8};
 use gossip_client::{Client, Consistency, Reason};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::CreateRunRequest;
@@ -22,8 +21,9 @@ use tonic::transport::Endpoint;
 
 use super::{Context, RETRY_DELAY, Violations};
 use crate::load::workload::NodeAddress;
+use crate::record::finding::LoadCheck;
 
-const TENANT: &str = "forwarded";
+pub(super) const TENANT: &str = "forwarded";
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Long enough for a node to notice that the leader has gone.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +40,10 @@ pub(super) async fn check_recovery(context: &Context, violations: &Violations) -
         let mut tries = 1;
         while let Some(problem) = probe(context, &dialer, node).await? {
             if tries == FINAL_PROBES {
-                violations.add(S6, format!("after the faults, {} cannot forward a write: {problem}", node.name));
+                violations.add(
+                    LoadCheck::ForwardingRecovers,
+                    format!("after the faults, {} cannot forward a write: {problem}", node.name),
+                );
                 return Ok(());
             }
             tries += 1;
@@ -59,7 +62,7 @@ async fn probe(context: &Context, dialer: &Dialer, node: &NodeAddress) -> Result
 }
 
 /// `None` if the node does not respond.
-async fn create_through(
+pub(super) async fn create_through(
     context: &Context,
     dialer: &Dialer,
     node: &NodeAddress,
@@ -73,21 +76,34 @@ async fn create_through(
 
 pub(super) async fn run(context: Context, violations: Violations) -> Result<()> {
     let dialer = dialer(context.certs.as_deref())?;
-    let reader = context.client.for_tenant(TENANT);
     for (number, node) in context.nodes.iter().cycle().enumerate() {
         sleep(INTERVAL).await;
         let run = format!("run-{number}");
         let Some(outcome) = create_through(&context, &dialer, node, &run).await? else { continue };
-        let node = &node.name;
-        match (outcome, exists(&reader, &run).await) {
-            (Ok(()), false) => violations.add(S8, format!("{node} acknowledged a forwarded write that was lost")),
-            (Err(ErrorDetail { definite: true, reason, .. }), true) => {
-                violations.add(L, format!("a forwarded write took effect, although {node} rejected it with {reason}"));
-            }
-            _ => {}
-        }
+        check_outcome(&context.client, &node.name, &run, outcome, &violations).await;
     }
     Ok(())
+}
+
+/// Compares the response to the creation of a run with a read.
+pub(super) async fn check_outcome(
+    client: &Client,
+    node: &str,
+    run: &str,
+    outcome: Result<(), ErrorDetail>,
+    violations: &Violations,
+) {
+    match (outcome, exists(&client.for_tenant(TENANT), run).await) {
+        (Ok(()), false) => {
+            let message = format!("{node} acknowledged a forwarded write that was lost");
+            violations.add(LoadCheck::ForwardedSuccess, message);
+        }
+        (Err(ErrorDetail { definite: true, reason, .. }), true) => {
+            let message = format!("a forwarded write took effect, although {node} rejected it with {reason}");
+            violations.add(LoadCheck::ForwardedFailure, message);
+        }
+        _ => {}
+    }
 }
 
 fn dialer(certs: Option<&Path>) -> Result<Dialer> {

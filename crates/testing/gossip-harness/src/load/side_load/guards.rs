@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
-use gossip_check::guarantees::Invariant::S1;
 use gossip_check::history::Value;
 use gossip_client::clock::Moment;
 use gossip_client::{
@@ -23,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::faults::proxy::{Link, LinkState, Rule};
 use crate::record::events::Event;
+use crate::record::finding::LoadCheck;
 use crate::record::recorder::{Call, FirstProcess};
 use crate::rng::Stream;
 
@@ -184,8 +184,10 @@ impl Attempt<'_> {
                 for _ in 0..10 {
                     sleep(CHECK_INTERVAL).await;
                 }
-                violations
-                    .add(S1, format!("Client::work kept running on shard {} after its lease was lost", shard.name()));
+                violations.add(
+                    LoadCheck::WorkStops,
+                    format!("Client::work kept running on shard {} after its lease was lost", shard.name()),
+                );
             }
             result
         };

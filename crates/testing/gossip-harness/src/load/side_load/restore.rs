@@ -8,13 +8,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use gossip_check::guarantees::Invariant::{S2, S8};
 use gossip_client::Consistency::Linearizable;
 use gossip_client::{Client, Cursor, Grant, RunInfo, ShardInfo, ShardSpec, with_place};
 
 use super::{backups, ensure_run};
 use crate::cluster::Cluster;
-use crate::record::finding::Finding;
+use crate::record::finding::{Finding, LoadCheck};
 
 /// The folder for the backup and the restored nodes' logs, inside a run's folder.
 pub const FOLDER: &str = "restored";
@@ -58,13 +57,13 @@ pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<Finding>> {
     let mut restored = Cluster::start(original.restored_plan(file, folder)).await?;
     let client = restored.client()?.for_tenant(TENANT);
     let changed = difference(&expected, &contents(&client).await?);
-    let mut violations = Vec::from_iter(changed.map(|message| Finding::of(S8, message)));
+    let mut violations = Vec::from_iter(changed.map(|message| Finding::of(LoadCheck::RestoredContents, message)));
 
     for Grant { lease, .. } in [&before, &after] {
         match client.renew(client.op_id(), RUN, lease, LEASE).await {
             Ok(_) => {
                 let message = format!("the restored cluster renewed the old lease with fence {}", lease.fence);
-                violations.push(Finding::of(S2, message));
+                violations.push(Finding::of(LoadCheck::RestoredLeases, message));
             }
             Err(error) if error.is_lease_lost() => {}
             Err(error) => return Err(error.into()),
@@ -73,19 +72,20 @@ pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<Finding>> {
 
     if violations.is_empty() {
         let (grant, first_write) = with_place(acquire(&client)).await;
-        let fences = (grant?.lease.fence, after.lease.fence);
-        let indexes = first_write.zip(last_write).context("a response has no log index")?;
-        for (id, what, (new, old)) in [(S2, "fence", fences), (S8, "log index", (indexes.0.index, indexes.1.index))] {
-            if new <= old {
-                let message = format!("{what} {new} of the restored cluster is not above the original's {old}");
-                violations.push(Finding::of(id, message));
-            }
-        }
+        let fence = grant?.lease.fence;
+        let (first_write, last_write) = first_write.zip(last_write).context("a response has no log index")?;
+        violations.extend(not_above(LoadCheck::RestoredFences, "fence", fence, after.lease.fence));
+        violations.extend(not_above(LoadCheck::RestoredIndexes, "log index", first_write.index, last_write.index));
     }
 
     restored.stop().await;
     violations.extend(restored.deaths().iter().map(|death| Finding::other(format!("restored node {death}"))));
     Ok(violations)
+}
+
+pub(super) fn not_above(check: LoadCheck, what: &str, restored: u64, original: u64) -> Option<Finding> {
+    let message = format!("{what} {restored} of the restored cluster is not above the original's {original}");
+    (restored <= original).then(|| Finding::of(check, message))
 }
 
 async fn acquire(client: &Client) -> Result<Grant> {

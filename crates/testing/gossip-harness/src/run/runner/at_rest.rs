@@ -6,13 +6,8 @@ use gossip_check::judge::{Checker, Validity};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Node};
-use crate::record::result::QUIET;
+use crate::record::result::Check;
 use crate::run::quiet::{self, Samples};
-
-/// A database holds the current snapshot and the next one, and may hold an incomplete one.
-const STORED_SNAPSHOTS: u64 = 3;
-/// Allows for the database's other records, and for a snapshot that no node has logged.
-const OTHER_BYTES: u64 = 64 << 10;
 
 /// Samples the nodes until they meet the rules. Up to `clients` idle clients may still be connected.
 pub(super) async fn check(cluster: &Cluster, clients: usize) -> Checker {
@@ -24,7 +19,7 @@ pub(super) async fn check(cluster: &Cluster, clients: usize) -> Checker {
         }
     }
     let (verdict, detail) = quiet::verdict(found);
-    Checker::new(QUIET, verdict, detail)
+    Checker::new(Check::Quiet.id(), verdict, detail)
 }
 
 async fn observe(nodes: &[Node], clients: usize) -> Result<Vec<String>> {
@@ -42,15 +37,15 @@ async fn sample(node: &Node) -> Result<String> {
 
 /// Adds the last rule to a quiet phase that has passed: the stopped nodes store only a few snapshots' worth of data.
 pub(super) fn check_databases(nodes: &[Node], logs: &[String], checkers: &mut [Checker]) {
-    let Some(result) = checkers.iter_mut().find(|result| result.name == QUIET && result.validity == Validity::True)
+    let Some(result) =
+        checkers.iter_mut().find(|result| result.name == Check::Quiet.id() && result.validity == Validity::True)
     else {
         return;
     };
     let largest = logs.iter().flat_map(|log| log.lines()).filter_map(snapshot_bytes).max().unwrap_or(0);
-    let bound = STORED_SNAPSHOTS * largest + OTHER_BYTES;
     let violation = |node: &Node| {
-        let bytes = node.database_bytes()?;
-        Ok((bytes > bound).then(|| format!("{}: its database holds {bytes} bytes (bound {bound})", node.name)))
+        let broken = quiet::of_database(node.database_bytes()?, largest);
+        Ok(broken.map(|(_, message)| format!("{}: {message}", node.name)))
     };
     (result.validity, result.detail) =
         quiet::verdict(nodes.iter().map(violation).filter_map(Result::transpose).collect());

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use gossip_check::judge::{Checker, Validity};
-use gossip_client::{Agreement, Client, Options};
+use gossip_client::{Agreement, Client, Comparison, Error, Options};
 
 use crate::cluster::Cluster;
-use crate::record::result::DIGEST;
+use crate::record::result::Check;
 
 /// How long the comparison is repeated while it has no verdict.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -19,7 +19,11 @@ pub(super) async fn compare(cluster: &Cluster) -> Option<Checker> {
     }
     let options = Options { deadline: TIME_LIMIT, ..Options::default() };
     let compared = async { Client::lazy_tls(endpoints, options, cluster.tls.clone())?.compare_states().await };
-    let (verdict, detail) = match compared.await {
+    Some(judge(compared.await))
+}
+
+pub(super) fn judge(compared: Result<Comparison, Error>) -> Checker {
+    let (verdict, detail) = match compared {
         Ok(comparison) => match comparison.agreement() {
             Agreement::Equal => (Validity::True, comparison.to_string()),
             Agreement::Different => (Validity::False, comparison.to_string()),
@@ -27,5 +31,5 @@ pub(super) async fn compare(cluster: &Cluster) -> Option<Checker> {
         },
         Err(error) => (Validity::Unknown, format!("cannot compare: {error}")),
     };
-    Some(Checker::new(DIGEST, verdict, detail))
+    Checker::new(Check::Digest.id(), verdict, detail)
 }

@@ -316,15 +316,15 @@ fn info(run: &Run, folder: &Folder, seconds: f64) -> RunInfo {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use gossip_check::judge::Checker;
 
     use super::*;
     use crate::faults::schedule::Nemesis;
     use crate::load::workload::Kind;
-    use crate::record::finding::Finding;
+    use crate::record::finding::{Finding, LoadCheck};
 
-    fn run(store: &std::path::Path) -> Run {
+    pub(crate) fn run(store: &std::path::Path) -> Run {
         Run::new(Spec {
             workload: Kind::ShardAcquisition,
             nemesis: Nemesis::None,
@@ -374,7 +374,8 @@ mod tests {
         let mut store = Store::begin(&run, &folder, &Recorder::start(), UNIX_EPOCH);
 
         let mut diagnostics = Diagnostics::default();
-        for finding in [Finding::of(Invariant::S1, "work outlived its lease".into()), Finding::other("S4: text".into())]
+        for finding in
+            [Finding::of(LoadCheck::WorkStops, "work outlived its lease".into()), Finding::other("S4: text".into())]
         {
             finding.report(&mut store.conditions.checkers, &mut diagnostics);
         }
