@@ -91,6 +91,10 @@ async fn rows_of_whole_runs() -> Vec<Row> {
     let intruded = run_with(intrude).await;
     let killed = run_with(kill_node).await;
 
+    // The wait for the recovery also notices the exit, but a starved machine may excuse that.
+    let reasons = &killed.result.reasons;
+    assert!(reasons.iter().any(|reason| reason.starts_with("n1 ended by itself")), "{reasons:?}");
+
     // Several defects fail the same check, so each must also appear in the report.
     let row = |check: Check, defect: &Outcome, message: &str| {
         let fails = |outcome: &Outcome| outcome.result.violated.iter().any(|id| id == check.id());
