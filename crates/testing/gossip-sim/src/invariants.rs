@@ -15,7 +15,7 @@
 //! | S7 | cursors move forward, inside the range | `model` |
 //! | S9 | the committed pages contain each file of a scan once | `world/workers/scan` |
 //! | A1 | a write is acknowledged within 3 s | `world/availability`, `world/probe` |
-//! | A2 | a node serves and has caught up within 5 s after its fault | `world/availability` |
+//! | A2 | a node serves and has caught up within 5 s after its fault; a new node votes within 7 s | `world/availability` |
 //! | A3 | a queued caller gets a free shard within 3 s, and a wait ends at its stated time | `world/waits` |
 //! | A4 | no node stays ready for 3 s while it is cut off or lacks a committed entry | `world/availability` |
 //! | A5 | a leader keeps leading while no node has a fault, even on a slow network | `world/stability` |
@@ -39,7 +39,7 @@ pub use ledger::{CheckedStateMachine, Effect, Ledger};
 pub use logs::Logs;
 
 /// The rules, as named in the table above.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::EnumIter)]
 pub enum Rule {
     /// At most one node leads in a term.
     LeaderPerTerm,

@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use gossip_check::judge::Validity;
+use strum::VariantArray;
 
 use crate::call_kinds::CallKinds;
 use crate::faults::options::{Length, Level};
@@ -11,7 +12,7 @@ use crate::invariants::Violation;
 use crate::reach::{Coverage, JUDGED, Kind};
 use crate::run::{Plan, run};
 use crate::time::{MILLI, Nanos};
-use crate::world::BOUNDS;
+use crate::world::Delay;
 
 /// When a sweep stops.
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +54,8 @@ pub struct LevelResult {
     pub packets: u64,
     /// The number of history checks for each invariant, in the order of [`JUDGED`].
     pub judged: [u64; JUDGED.len()],
-    /// The longest delay of each kind and its seed, in the order of [`BOUNDS`].
-    pub longest: [(Nanos, u64); BOUNDS.len()],
+    /// The longest delay of each kind and its seed, in the order of [`Delay`].
+    pub longest: [(Nanos, u64); Delay::VARIANTS.len()],
 }
 
 impl LevelResult {
@@ -136,7 +137,7 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         applies: 0,
         packets: 0,
         judged: [0; JUDGED.len()],
-        longest: [(0, first); BOUNDS.len()],
+        longest: [(0, first); Delay::VARIANTS.len()],
     };
 
     let more = |seeds| match limit {
@@ -228,8 +229,9 @@ pub fn table(results: &[LevelResult]) -> String {
     }
 
     write_header(&mut text, "longest delay (ms)", results);
-    for (index, (name, rule, bound)) in BOUNDS.into_iter().enumerate() {
-        let _ = write!(text, "{:<26}", format!("{} {name}, of {}", rule.name(), bound / MILLI));
+    for (index, delay) in Delay::VARIANTS.iter().enumerate() {
+        let bound = delay.bound().base();
+        let _ = write!(text, "{:<26}", format!("{} {delay}, of {}", delay.rule().name(), bound.as_millis()));
         results.iter().for_each(|level| {
             let _ = write!(text, "{:>12}", level.longest[index].0 / MILLI);
         });

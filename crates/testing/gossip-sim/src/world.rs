@@ -11,6 +11,7 @@ mod configuration;
 mod delays;
 pub mod disk;
 mod event;
+mod excuses;
 mod finish;
 mod gossip;
 mod health;
@@ -42,6 +43,7 @@ use std::rc::Rc;
 use gossip_core::consensus::{Group, Member, Members, NodeId, SnapshotRecord};
 use gossip_core::coordination::RunId;
 use gossip_core::mutants::Planted;
+use strum::VariantArray;
 
 use crate::faults::Fault;
 use crate::faults::options::{Options, rate_fault};
@@ -54,9 +56,10 @@ use crate::reach::{Event as Rare, RunCoverage};
 use crate::rng::{Rng, Subject};
 use crate::trace::Trace;
 use availability::Availability;
-pub use availability::BOUNDS;
+pub use availability::Delay;
 use delays::Delays;
 use event::Event;
+pub use excuses::Excuse;
 use finish::Finish;
 use health::Health;
 use liveness::Liveness;
@@ -69,9 +72,6 @@ use request::{Reply, Request};
 use stability::Stability;
 use waits::Waits;
 use workers::Worker;
-
-/// After all faults end, every shard must reach a terminal state within this time.
-const FINISH_WITHIN: Nanos = 40 * SECOND;
 
 /// A worker's index and the number of one of its steps.
 pub type Step = (usize, u32);
@@ -126,8 +126,8 @@ pub struct Stats {
     pub packets: u64,
     /// The number of scan pages that were stored but never committed.
     pub stranded: u64,
-    /// The longest delay of each kind, in the order of [`BOUNDS`].
-    pub longest: [Nanos; BOUNDS.len()],
+    /// The longest delay of each kind, in the order of [`Delay`].
+    pub longest: [Nanos; Delay::VARIANTS.len()],
 }
 
 /// The state of one simulation.
@@ -393,7 +393,7 @@ impl World {
                     self.heal();
                 }
             }
-            Some(finish) if now > finish.began + FINISH_WITHIN && self.violation.is_none() => {
+            Some(finish) if now > finish.began + Excuse::Finish.length() && self.violation.is_none() => {
                 let what = self.describe_stall();
                 self.fail(Violation::new(Rule::S6, what));
             }

@@ -1,23 +1,27 @@
-//! Checks the guarantees A1, A2 and A4, and holds the bounds of A1 to A4.
+//! Checks the guarantees A1, A2 and A4, and compares the delays of A1 to A4 with their bounds.
 //!
 //! The checks only observe, so they do not change what a seed does.
 //! Time counts only while a majority is healthy and connected.
 
+use std::time::Duration;
+
+use gossip_check::bounds::{self, Bound, Faults};
 use gossip_core::consensus::{Role, Status};
+use strum::VariantArray;
 
 use super::World;
-use super::queue::{MILLI, Nanos, SECOND};
+use super::excuses::Excuse;
+use super::health::Nodes;
+use super::queue::{MILLI, Nanos};
 use crate::invariants::{Rule, Violation};
 
 /// The time between two checks.
 const INTERVAL: Nanos = 10 * MILLI;
 
-/// What an election adds to the bounds. A slow network meets other faults, and so elections, only in the fault phase.
-const ELECTION_ROUND_TRIPS: u64 = 8;
-
-/// A kind of delay that a guarantee bounds. It is an index into [`BOUNDS`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Delay {
+/// A kind of delay that a guarantee bounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Delay {
     /// Until there is a leader, and it has applied its log.
     Commit,
     /// Until a probe write is acknowledged.
@@ -32,20 +36,31 @@ pub(super) enum Delay {
     Readiness,
 }
 
-/// The name, guarantee and bound of each kind of delay.
-pub const BOUNDS: [(&str, Rule, Nanos); 6] = [
-    ("commit", Rule::A1, 3 * SECOND),
-    ("write", Rule::A1, 3 * SECOND),
-    ("recovery", Rule::A2, 5 * SECOND),
-    ("grant", Rule::A3, 3 * SECOND),
-    ("wait-end", Rule::A3, 3 * SECOND),
-    ("readiness", Rule::A4, 3 * SECOND),
-];
+impl Delay {
+    /// The guarantee that limits this delay.
+    pub fn rule(self) -> Rule {
+        match self {
+            Delay::Commit | Delay::Write => Rule::A1,
+            Delay::Recovery => Rule::A2,
+            Delay::Grant | Delay::WaitEnd => Rule::A3,
+            Delay::Readiness => Rule::A4,
+        }
+    }
+
+    pub fn bound(self) -> Bound {
+        match self {
+            Delay::Commit | Delay::Write | Delay::WaitEnd => Bound::Write,
+            Delay::Recovery => Bound::Recovery,
+            Delay::Grant => Bound::Wait,
+            Delay::Readiness => Bound::Readiness,
+        }
+    }
+}
 
 /// The state of the checks.
 #[derive(Debug)]
 pub(super) struct Availability {
-    pub(super) longest: [Nanos; BOUNDS.len()],
+    pub(super) longest: [Nanos; Delay::VARIANTS.len()],
     next_check: Nanos,
     /// Each increase of the highest commit index: its time, and the new index.
     commits: Vec<(Nanos, u64)>,
@@ -59,6 +74,7 @@ pub(super) struct Availability {
 /// When a node was last seen in each state.
 #[derive(Clone, Copy, Debug, Default)]
 struct Observed {
+    replaced: Nanos,
     caught_up: Nanos,
     unready: Nanos,
     connected: Nanos,
@@ -67,7 +83,7 @@ struct Observed {
 impl Availability {
     pub(super) fn new(nodes: usize) -> Self {
         Availability {
-            longest: [0; BOUNDS.len()],
+            longest: [0; Delay::VARIANTS.len()],
             next_check: 0,
             commits: Vec::new(),
             committed_at: 0,
@@ -106,42 +122,58 @@ impl World {
         self.check_waits(&running);
         for (place, status) in running.iter().enumerate() {
             let ready = status.as_ref().filter(|status| status.ready);
+            self.check_promotion(place);
             self.check_recovery(place, ready);
             self.check_readiness(place, ready);
         }
     }
 
+    /// What this machine's process reports, if it has one.
+    pub(super) fn status(&self, place: usize) -> Option<Status> {
+        Some(self.machines[place].process.as_ref()?.group.status())
+    }
+
     fn running_status(&self, place: usize) -> Option<Status> {
-        let machine = &self.machines[place];
-        machine.process.as_ref().filter(|_| machine.is_up()).map(|process| process.group.status())
+        self.status(place).filter(|_| self.machines[place].is_up())
     }
 
     /// Records a delay that has lasted from `since` until now, and fails the run if it exceeds its bound.
     pub(super) fn measure(&mut self, delay: Delay, since: Nanos, what: impl FnOnce() -> String) {
-        let Some(healthy_since) = self.health.majority_since() else { return };
-        let since = since.max(healthy_since);
-        let lasted = (self.queue.now() - since).saturating_sub(self.network_time(delay, since));
+        self.measure_with_disks(delay, since, 0, what);
+    }
+
+    /// Like [`World::measure`], for a delay that also waits for these machines' disks.
+    fn measure_with_disks(&mut self, delay: Delay, since: Nanos, disks: Nodes, what: impl FnOnce() -> String) {
+        let unexcused = |(start, majority)| self.unexcused_time(delay.bound(), start, majority | disks);
+        let Some(lasted) = self.health.starts(since).map(unexcused).max() else { return };
+
         let longest = &mut self.availability.longest[delay as usize];
-        *longest = lasted.max(*longest);
-        let (_, rule, bound) = BOUNDS[delay as usize];
-        if lasted > bound {
-            let what = format!("{} for {} ms, although a majority is healthy", what(), lasted / MILLI);
-            self.fail(Violation::new(rule, format!("{what}; {}", self.describe_nodes())));
+        *longest = (lasted.as_nanos() as Nanos).max(*longest);
+
+        if lasted > delay.bound().base() {
+            let what = format!("{} for {} ms, although a majority is healthy", what(), lasted.as_millis());
+            self.fail(Violation::new(delay.rule(), format!("{what}; {}", self.describe_nodes())));
         }
     }
 
-    /// The part of a delay that is due to a uniformly slow network.
-    fn network_time(&self, delay: Delay, since: Nanos) -> Nanos {
+    /// The time from `since` until now, without what a uniformly slow network and these disks add to the bound.
+    fn unexcused_time(&self, bound: Bound, since: Nanos, disks: Nodes) -> Duration {
         let now = self.queue.now();
-        let round_trips = match delay {
-            Delay::Readiness => return 0,
-            Delay::Commit | Delay::Write | Delay::WaitEnd => 4,
-            Delay::Recovery | Delay::Grant => 8,
+        if since >= now {
+            return Duration::ZERO;
+        }
+
+        let began_in_fault_phase = since <= self.options.fault_phase;
+        let faults = Faults {
+            may_elect: began_in_fault_phase || self.is_any_excused(Excuse::Election),
+            disk_time: &|syncs| Duration::from_nanos(self.health.disk_time(disks, syncs, since, now)),
+            round_trip: Duration::from_nanos(self.net.capacity.longest_round_trip(since, now)),
+            transfer_time: Duration::from_nanos(self.net.capacity.busy_time(since, now)),
+            ..Faults::default()
         };
-        let capacity = &self.net.capacity;
-        let election =
-            if self.liveness.is_active() && since > self.options.fault_phase { 0 } else { ELECTION_ROUND_TRIPS };
-        (round_trips + election) * capacity.longest_round_trip(since, now) + capacity.busy_time(since, now)
+        let excused = bound.under(&faults) - bound.base();
+
+        Duration::from_nanos(now - since).saturating_sub(excused)
     }
 
     /// A1, for a write that joins the leader's log as soon as there is a leader.
@@ -160,11 +192,32 @@ impl World {
         }
     }
 
+    /// A2, for a new node: it must catch up and then know that it votes.
+    /// This limits the exemptions that last for as long as the node reports that it is a learner.
+    fn check_promotion(&mut self, place: usize) {
+        let is_learner = !self.needs_replacement(place) && self.is_excused(Excuse::Learner, place);
+        if !is_learner && !self.is_catching_up(place) {
+            return;
+        }
+        let Some(since) = self.health.node_since(place) else { return };
+
+        let promotion = bounds::Excuse::Promotion.length().as_nanos() as Nanos;
+        let what = || format!("n{} is new and has no fault, but has not become a voter", place + 1);
+        self.measure_with_disks(Delay::Recovery, since + promotion, 1 << place, what);
+    }
+
     /// A2.
     fn check_recovery(&mut self, place: usize, ready: Option<&Status>) {
+        if self.is_excused(Excuse::Replacement, place) {
+            self.availability.nodes[place].replaced = self.queue.now();
+            return;
+        }
         let Some(since) = self.health.node_since(place) else { return };
+        let since = since.max(self.availability.nodes[place].replaced);
+
         if self.availability.nodes[place].caught_up < since {
-            self.measure(Delay::Recovery, since, || format!("n{} has no fault, but has not caught up", place + 1));
+            let what = || format!("n{} has no fault, but has not caught up", place + 1);
+            self.measure_with_disks(Delay::Recovery, since, 1 << place, what);
         }
         if ready.is_some_and(|status| self.availability.behind_since(status.applied).is_none_or(|at| at > since)) {
             self.availability.nodes[place].caught_up = self.queue.now();

@@ -1,11 +1,13 @@
 //! Checks of a node's Raft configuration, and of the changes that it proposes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use gossip_core::consensus::{NodeId, Role};
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
 
 use super::World;
+use super::excuses::Excuse;
 use crate::invariants::{Checked, Rule, Violation, ensure};
 
 impl World {
@@ -22,8 +24,7 @@ impl World {
             if status.role != Role::Leader || entry.term != status.term || !voters.remove(&removed) {
                 continue;
             }
-            let config = machine.config();
-            let timeout = config.election_timeout() * 2;
+            let timeout = Duration::from_nanos(Excuse::SilentVoter.length());
             let now = machine.clock.read(self.queue.now());
             let is_recent = |id| process.last_contact.get(id).is_some_and(|at| *at + timeout >= now);
             let reachable = voters.iter().filter(|id| **id == status.id || is_recent(*id)).count();

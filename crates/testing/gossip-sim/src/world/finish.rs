@@ -7,8 +7,9 @@ use gossip_core::coordination::{Op, Query, RunId, RunStatus, ShardStatus, View};
 
 use gossip_core::coordination::answer::RunSummary;
 
+use super::excuses::Excuse;
 use super::liveness::Liveness;
-use super::queue::{MILLI, Nanos, SECOND};
+use super::queue::{MILLI, Nanos};
 use super::request::{Failure, Reply, Request};
 use super::workers::{Draft, ask_of, is_recorded_run};
 use super::{Event, World};
@@ -18,8 +19,6 @@ use crate::reach::Event as Rare;
 
 /// The operator's polling interval.
 const POLL_INTERVAL: Nanos = 40 * MILLI;
-/// The time within which all gossip views must converge.
-const GOSSIP: Nanos = 30 * SECOND;
 
 /// The result of the operator's last operation.
 type LastResult = Option<Result<Reply, Failure>>;
@@ -335,7 +334,7 @@ impl World {
         if !matches!(finish.stage, Stage::Converge) {
             (finish.stage, finish.began) = (Stage::Converge, now);
         }
-        let late = now >= finish.began + GOSSIP;
+        let late = now >= finish.began + Excuse::Convergence.length();
         if !late && !self.views_agree() {
             return self.queue.after(8 * POLL_INTERVAL, Event::Finish);
         }

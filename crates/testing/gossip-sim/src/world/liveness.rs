@@ -87,7 +87,7 @@ impl World {
     }
 
     pub(super) fn is_learner(&self, place: usize) -> bool {
-        self.machines[place].process.as_ref().is_some_and(|process| process.group.status().role == Role::Learner)
+        self.status(place).is_some_and(|status| status.role == Role::Learner)
     }
 
     /// Cuts or restores the links of fault `number`, and schedules the opposite.

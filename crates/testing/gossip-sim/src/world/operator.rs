@@ -61,6 +61,11 @@ impl World {
             || self.replacement.is_some_and(|replacement| replacement.is_of(place))
     }
 
+    /// Whether this machine's new node has joined, and the leader does not list it as a voter yet.
+    pub(super) fn is_catching_up(&self, place: usize) -> bool {
+        self.replacement.is_some_and(|replacement| replacement.is_of(place) && replacement.stage == Stage::CatchesUp)
+    }
+
     /// Begins a replacement.
     pub(super) fn replace(&mut self, place: usize) {
         if self.replacement.is_some() {

@@ -6,6 +6,7 @@ use gossip_core::mutants::Mutant;
 use gossip_core::time::Time;
 use gossip_storage::StoreError;
 
+use super::excuses::Excuse;
 use super::node::{Process, empty_state};
 use super::queue::{MILLI, Nanos};
 use super::request::Reply;
@@ -28,7 +29,7 @@ impl World {
 
         let (recovered, checked) = match machine.disk.recover() {
             Ok(recovered) => recovered,
-            Err(why) if !machine.disk.is_damaged() => {
+            Err(why) if !self.is_excused(Excuse::DamagedDisk, place) => {
                 let problem = format!("n{} fails to start although its disk is healthy: {why}", place + 1);
                 return self.fail(Violation::new(Rule::Stopped, problem));
             }
@@ -39,6 +40,7 @@ impl World {
             }
         };
 
+        let machine = &mut self.machines[place];
         let damaged = machine.disk.is_damaged();
         machine.generation += 1;
         self.note_start(place);
@@ -101,7 +103,7 @@ impl World {
 
     /// Exits the process after a storage error, and schedules its restart.
     pub(super) fn give_up(&mut self, place: usize, why: &StoreError) {
-        if matches!(why, StoreError::Damaged(_)) && !self.machines[place].disk.is_damaged() {
+        if matches!(why, StoreError::Damaged(_)) && !self.is_excused(Excuse::DamagedDisk, place) {
             let problem = format!("n{} reports corruption on a healthy disk: {why}", place + 1);
             return self.fail(Violation::new(Rule::Stopped, problem));
         }
@@ -112,7 +114,7 @@ impl World {
 
     /// Handles a fatal error from the core. That is a violation, unless the disk returned wrong data.
     pub(super) fn fatal(&mut self, place: usize, line: &str) {
-        if self.machines[place].set_back {
+        if self.is_excused(Excuse::RolledBackDisk, place) {
             // A leader that stayed up tracks which entries this node had acknowledged, so the node detects its
             // rollback.
             return self.notice_set_back(place);

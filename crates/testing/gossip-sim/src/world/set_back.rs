@@ -5,6 +5,7 @@
 use gossip_core::consensus::NodeId;
 use gossip_core::starts::Starts;
 
+use super::excuses::Excuse;
 use super::queue::{MILLI, Nanos};
 use super::{Event, World};
 use crate::faults::Fault;
@@ -83,7 +84,7 @@ impl World {
             // The message was in transit when the disk was rolled back.
             return false;
         }
-        if self.machines[from].set_back {
+        if self.is_excused(Excuse::RolledBackDisk, from) {
             self.reach.fault(Fault::SetBackDisk);
             self.notice_set_back(from);
         } else {

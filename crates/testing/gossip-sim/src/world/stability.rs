@@ -1,14 +1,15 @@
 //! Checks guarantee A5: while no node is worse than another, the leader keeps leading.
 //! Load and a uniformly slow network are no reason for an election.
 
+use std::time::Duration;
+
+use gossip_check::bounds::{Bound, Faults};
 use gossip_core::consensus::{Role, Status};
 
 use super::World;
-use super::queue::{Nanos, SECOND};
+use super::excuses::Excuse;
+use super::queue::Nanos;
 use crate::invariants::{Rule, Violation};
-
-/// A fault or a requested transfer may still cause an election for this long.
-const SETTLING: Nanos = 3 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct Stability {
@@ -27,11 +28,11 @@ impl Stability {
 impl World {
     pub(super) fn check_stability(&mut self, running: &[Option<Status>]) {
         let now = self.queue.now();
-        if self.net.is_lossy() || self.replacement.is_some() {
+        if self.is_any_excused(Excuse::LossyLinks) || self.is_any_excused(Excuse::Replacement) {
             self.stability.disturb(now);
         }
         let calm_since = self.health.faultless_since().unwrap_or(now).max(self.stability.disturbed);
-        if now - calm_since < SETTLING {
+        if Duration::from_nanos(now - calm_since) < Bound::Settling.under(&Faults::default()) {
             self.stability.leader = None;
             return;
         }

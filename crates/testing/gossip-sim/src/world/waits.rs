@@ -9,7 +9,8 @@ use gossip_core::coordination::{Command, Op, Rejection};
 use gossip_core::time::Time;
 
 use super::availability::Delay;
-use super::queue::{MILLI, Nanos};
+use super::excuses::Excuse;
+use super::queue::Nanos;
 use super::request::Reply;
 use super::{Event, World};
 use crate::convert;
@@ -98,10 +99,9 @@ impl World {
             });
 
             let overdue = self.machines[wait.place].clock.read(now) - wait.until;
-            if overdue < Duration::from_nanos(MILLI) {
+            if overdue < Duration::from_nanos(Excuse::WaitRounding.length()) {
                 wait.early_at = now;
-            } else if status.applied == status.last_index {
-                // Only a command in the log may delay the response.
+            } else if !self.is_excused(Excuse::UnappliedEntries, wait.place) {
                 self.fail(Violation::new(
                     Rule::A3,
                     format!("n{node} still queues {request:?} {overdue:?} after its wait"),
