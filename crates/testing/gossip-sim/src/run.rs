@@ -217,7 +217,11 @@ impl Outcome {
 
 /// Runs a plan to completion.
 pub fn run(plan: &Plan) -> Outcome {
-    let mut world = plan.world();
+    run_world(plan.world(), plan.judged)
+}
+
+/// Runs a world to completion, and then the history checker if `is_judged`.
+pub fn run_world(mut world: World, is_judged: bool) -> Outcome {
     let played = catch_unwind(AssertUnwindSafe(|| world.run()));
     let mut violation = match played {
         Ok(violation) => violation,
@@ -228,7 +232,7 @@ pub fn run(plan: &Plan) -> Outcome {
     let history = history.into_lines();
     let mut undecided = None;
     let mut counts = [0; JUDGED.len()];
-    if violation.is_none() && plan.judged {
+    if violation.is_none() && is_judged {
         (violation, undecided, counts) = judged(&history);
     }
     let digest = trace.fingerprint();

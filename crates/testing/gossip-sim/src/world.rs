@@ -8,6 +8,8 @@ mod availability;
 mod capacity;
 pub mod clock;
 mod configuration;
+#[cfg(feature = "mutants")]
+pub mod defects;
 mod delays;
 pub mod disk;
 mod event;
@@ -156,6 +158,8 @@ pub struct World {
     probe: Probe,
     liveness: Liveness,
     schedule: Vec<Planned>,
+    #[cfg(feature = "mutants")]
+    defects: Vec<(defects::Defect, std::ops::Range<Nanos>)>,
     /// The machine that each scheduled fault was applied to.
     fault_targets: Vec<Option<usize>>,
     /// For each paused machine, the fault that paused it and the leases that were live at that time.
@@ -253,6 +257,8 @@ impl World {
             logs: Logs::default(),
             elections: Elections::default(),
             schedule,
+            #[cfg(feature = "mutants")]
+            defects: Vec::new(),
             replacement: None,
             rolled_back: BTreeSet::new(),
             backup: None,
@@ -351,6 +357,9 @@ impl World {
     }
 
     fn dispatch(&mut self, event: Event) {
+        #[cfg(feature = "mutants")]
+        let Some(event) = self.intercept(event) else { return };
+
         match event {
             Event::Deliver { from, to, message } => self.arrive(from, to, message),
             Event::Undelivered { place, generation, to, snapshot } => self.undelivered(place, generation, to, snapshot),
@@ -369,6 +378,10 @@ impl World {
             Event::Backup { place } => self.take_backup(place),
             Event::FaultStart(number) => self.start_fault(number),
             Event::FaultEnd(number) => self.end_fault(number),
+            #[cfg(feature = "mutants")]
+            Event::DefectStart(defect) => self.start_defect(defect),
+            #[cfg(feature = "mutants")]
+            Event::DefectEnd(defect) => self.end_defect(defect),
             Event::Flap { number, cut } => self.flap(number, cut),
             Event::Liveness => self.begin_liveness(),
             Event::Probe => self.send_probe(),

@@ -61,7 +61,7 @@ impl Delay {
 #[derive(Debug)]
 pub(super) struct Availability {
     pub(super) longest: [Nanos; Delay::VARIANTS.len()],
-    next_check: Nanos,
+    pub(super) next_check: Nanos,
     /// Each increase of the highest commit index: its time, and the new index.
     commits: Vec<(Nanos, u64)>,
     /// When a leader was last seen to have applied the awaited entry.
@@ -130,7 +130,10 @@ impl World {
 
     /// What this machine's process reports, if it has one.
     pub(super) fn status(&self, place: usize) -> Option<Status> {
-        Some(self.machines[place].process.as_ref()?.group.status())
+        let status = self.machines[place].process.as_ref()?.group.status();
+        #[cfg(feature = "mutants")]
+        let status = self.misreport(status);
+        Some(status)
     }
 
     fn running_status(&self, place: usize) -> Option<Status> {

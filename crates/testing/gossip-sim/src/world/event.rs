@@ -84,6 +84,10 @@ pub(super) enum Event {
     },
     FaultStart(usize),
     FaultEnd(usize),
+    #[cfg(feature = "mutants")]
+    DefectStart(super::defects::Defect),
+    #[cfg(feature = "mutants")]
+    DefectEnd(super::defects::Defect),
     /// Cuts or restores the links of a flapping fault.
     Flap {
         number: usize,

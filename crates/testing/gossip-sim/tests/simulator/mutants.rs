@@ -2,6 +2,7 @@
 //! all checks, and once by the history checker alone, which sees only client operations.
 
 mod failing_seeds;
+mod table;
 
 use std::collections::BTreeMap;
 
@@ -18,24 +19,18 @@ type Row = (Mutant, Level, &'static [&'static str]);
 use Level::{AllFaults, CommonFaults, NoFaults};
 use Mutant as M;
 
-/// The bugs to catch with all checks enabled.
+/// The bugs to catch with all checks enabled, other than those in [`table`].
 const ALL: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
-    (M::FenceUnchecked, NoFaults, &["S2"]),
-    (M::AcquireIgnoresLiveLease, NoFaults, &["S1"]),
     (M::ExpiryUnchecked, NoFaults, &["S1"]),
     (M::ExpiryOffByOne, NoFaults, &["S1", "state"]),
     (M::UnparkKeepsFence, NoFaults, &["S2"]),
     (M::CancelDoesNotFence, NoFaults, &["S3"]),
-    (M::DoneIsAcquirable, NoFaults, &["S3"]),
     (M::CompleteRunIgnoresActive, NoFaults, &["S3"]),
-    (M::SplitDropsBoundary, NoFaults, &["S4"]),
     (M::ResidualOverlaps, NoFaults, &["S4"]),
     (M::RunOfClaimIgnored, NoFaults, &["S1", "S3", "S4", "state"]),
-    (M::OpLogForgotten, NoFaults, &["S5"]),
     (M::OpLogAfterLease, NoFaults, &["S5"]),
     (M::OpIdConflictUnchecked, NoFaults, &["S5"]),
-    (M::CursorMovesBack, NoFaults, &["S7"]),
     (M::CursorLeavesRange, NoFaults, &["S7"]),
     (M::SplitMovesCursor, NoFaults, &["S7"]),
     (M::EndCountsAsInside, NoFaults, &["S4", "S7"]),
@@ -43,30 +38,19 @@ const ALL: &[Row] = &[
     (M::LimitOffByOne, NoFaults, &["S1"]),
     (M::LimitCountsExpired, NoFaults, &["state"]),
     (M::ActiveShardSkippable, NoFaults, &["S3"]),
-    (M::CommandBeforeLevel, CommonFaults, &["state"]),
-    (M::LeaseLengthUnchecked, NoFaults, &["state"]),
     (M::LiveRunDeletable, NoFaults, &["S3"]),
     (M::FailedRunUndeletable, NoFaults, &["state"]),
     (M::FailedRunReadsCancelled, NoFaults, &["S3"]),
-    (M::EndedRunForgotten, NoFaults, &["S8"]),
     (M::HolderCountsFromAnswer, CommonFaults, &["S1"]),
     // A stale listing can also omit a shard that the operator needs to finish the run.
     (M::StaleRead, CommonFaults, &["L", "S3", "S6", "S7", "S8"]),
-    (M::SnapshotWithoutOpLog, CommonFaults, &["applied-prefix"]),
-    (M::LeaseClockRestarts, CommonFaults, &["S1", "lease-clock"]),
     (M::WallClockLease, CommonFaults, &["S1", "S6", "lease-clock"]),
     (M::AckBeforeCommit, NoFaults, &["applied-prefix"]),
     // A waiter that is rejected again gets its response before the end of its wait.
     (M::WaiterGrantedUnasked, NoFaults, &["A3", "applied-prefix"]),
     (M::AckBeforeSync, CommonFaults, &["disk"]),
     (M::RestartDropsTail, CommonFaults, &["applied-prefix", "stopped"]),
-    (M::RecoverySeesAHole, CommonFaults, &["stopped"]),
-    // Two leaders in one term may also return different responses for one op id.
-    (M::VoteNotPersisted, AllFaults, &["disk"]),
     (M::LeaseBasedRead, CommonFaults, &["L", "S3", "S7", "S8"]),
-    (M::ChecksumUnchecked, AllFaults, &["disk", "stopped"]),
-    (M::EmptyLearnerVotes, AllFaults, &["voters"]),
-    (M::RestoreKeepsFences, NoFaults, &["S2"]),
     // Lost entries can also keep a run from finishing.
     (M::SetBackUnnoticed, AllFaults, &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"]),
     (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
@@ -260,13 +244,6 @@ fn model_is_independent_of_the_core() {
             mutant.name()
         );
     }
-}
-
-#[test]
-fn refusing_a_healthy_disk_is_a_violation() {
-    let violation = caught_unjudged(M::RecoverySeesAHole, CommonFaults, 300).expect("it is caught");
-    assert_eq!(violation.rule, Rule::Stopped);
-    assert!(violation.what.contains("fails to start although its disk is healthy"), "{violation}");
 }
 
 #[test]

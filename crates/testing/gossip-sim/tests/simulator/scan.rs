@@ -35,7 +35,6 @@ mod mutants {
         for (bug, level) in [
             (M::ScanCheckpointBeforeStore, CommonFaults),
             (M::ScanReportReadsOrphans, NoFaults),
-            (M::ScanResumesOneKeyLate, NoFaults),
             (M::ScanWalksByNames, NoFaults),
             (M::ScanKeepsRefusedPage, NoFaults),
         ] {

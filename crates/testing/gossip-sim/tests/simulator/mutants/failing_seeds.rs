@@ -4,6 +4,7 @@
 //! which shows that the simulator still finds every bug without them.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -24,7 +25,7 @@ pub(super) fn read(file: &str) -> BTreeMap<String, u64> {
     text.lines().map(|line| parse(line).unwrap_or_else(|| panic!("{file}: {line:?} must be NAME SEED"))).collect()
 }
 
-pub(super) fn update(file: &str, seeds: &BTreeMap<&str, u64>) {
+pub(super) fn update(file: &str, seeds: &BTreeMap<impl Display, u64>) {
     if env::var_os("UPDATE_SEEDS").is_some() {
         let lines: Vec<String> = seeds.iter().map(|(name, seed)| format!("{name} {seed}\n")).collect();
         fs::write(path(file), lines.concat()).expect("the file of seeds is writable");
