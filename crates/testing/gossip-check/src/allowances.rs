@@ -3,7 +3,10 @@
 
 use strum::VariantArray;
 
-use crate::facts::DRIFT_MARGIN_PPM;
+/// A holder shortens its lease by this fraction, so that smaller clock drift cannot make two holders
+/// rely on a shard at once. The checker links no product code, so this copies `gossip_client::DRIFT_MARGIN`;
+/// a test compares the two. The simulator derives its clock rates from it.
+pub const DRIFT_MARGIN_PPM: u64 = 100_000;
 
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;

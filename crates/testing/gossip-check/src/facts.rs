@@ -123,11 +123,6 @@ fn deleted_from<'a>(calls: &[Call<'a>]) -> HashMap<Name<'a>, usize> {
     from
 }
 
-/// A holder shortens its lease by this fraction, so that smaller clock drift cannot make two holders
-/// rely on a shard at once. The checker links no product code, so this copies `gossip_client::DRIFT_MARGIN`;
-/// a test compares the two. The simulator derives its clock rates from it.
-pub const DRIFT_MARGIN_PPM: u64 = 100_000;
-
 /// Whether all skews stayed within the drift margin. The value of a `:skew` maps nodes to clocks (`{"n1" {:wall-ms 0,
 /// :rate-ppm 960000}}`), or is one clock (`{:node "n1", :rate-ppm 960000}`), or a list of either. A clock without
 /// `:rate-ppm` is ignored.

@@ -13,6 +13,7 @@ use crate::guarantees::Invariant;
 use crate::history::{HistoryError, Op};
 use crate::injected::observed_faults;
 use crate::invariants::{self, coverage, g2, s9};
+use crate::periods::Stall;
 use crate::progress::Progress;
 use crate::replay::replay;
 use crate::rules::Rule;
@@ -25,7 +26,7 @@ mod damaged;
 mod gossip;
 mod reason;
 mod rule;
-pub(crate) mod starvation;
+mod starvation;
 #[cfg(test)]
 mod tests;
 
@@ -35,7 +36,7 @@ pub use checkers::{Checker, Source};
 pub use damaged::{check_file, judge_recording};
 pub use rule::{Diagnostics, Doubt};
 pub use starvation::Starvation;
-use starvation::{Stall, has_stalled_phase};
+use starvation::has_stalled_phase;
 
 /// The result for one invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -45,4 +45,4 @@ pub mod service;
 pub mod table;
 pub mod wgl;
 
-pub use facts::DRIFT_MARGIN_PPM;
+pub use allowances::DRIFT_MARGIN_PPM;

@@ -1,4 +1,12 @@
-//! A set of periods that answers queries in logarithmic time, because a long run has many faults and many calls.
+//! Queries about periods of time. They take logarithmic time, because a long run has many faults and many calls.
+
+/// Returns how much of the time between two moments counts as stalled.
+pub(crate) type Stall<'a> = dyn Fn(i64, i64) -> i64 + 'a;
+
+/// Whether the whole period counts as stalled. Nothing less explains a failure that shows no delay to compare.
+pub(crate) fn is_stalled(stall: &Stall<'_>, from: i64, to: i64) -> bool {
+    stall(from, to) >= to.saturating_sub(from)
+}
 
 /// Closed intervals of time, sorted and disjoint.
 #[derive(Clone, Debug, Default)]

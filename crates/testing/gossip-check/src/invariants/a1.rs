@@ -26,8 +26,7 @@ use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::{nanos, seconds};
-use crate::judge::starvation::Stall;
-use crate::periods::Periods;
+use crate::periods::{Periods, Stall};
 use crate::rules::Rule;
 
 pub(crate) fn check(

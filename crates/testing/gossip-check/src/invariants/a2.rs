@@ -22,7 +22,7 @@ use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::{Call, Value, nanos, seconds};
-use crate::judge::starvation::Stall;
+use crate::periods::Stall;
 use crate::rules::Rule;
 
 pub(crate) fn check(facts: &Facts<'_>, nodes: &[String], health: &Health<'_>, stall: &Stall<'_>) -> Tally {

@@ -12,7 +12,7 @@ use crate::bounds::{Bound, Excuse};
 use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Value, nanos, seconds};
-use crate::judge::starvation::Stall;
+use crate::periods::Stall;
 use crate::rules::Rule;
 
 /// The `:for` of each kind of wait, its rule, and what it means if the event is late.

@@ -16,8 +16,7 @@ use crate::faults::spans::Span;
 use crate::faults::{Effect, HEAL, stops};
 use crate::findings::Tally;
 use crate::history::{Op, Process, Value, name, nanos, seconds};
-use crate::judge::starvation::Stall;
-use crate::periods::Periods;
+use crate::periods::{Periods, Stall};
 use crate::rules::Rule;
 
 pub(crate) fn check(facts: &Facts<'_>, nodes: &[String], health: &Health<'_>, stall: &Stall<'_>) -> Tally {

@@ -11,8 +11,7 @@ use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::{Call, Name, Value, name, seconds};
-use crate::judge::starvation::{Stall, is_stalled};
-use crate::periods::Periods;
+use crate::periods::{Periods, Stall, is_stalled};
 use crate::rules::Rule;
 use crate::service::Request;
 

@@ -32,7 +32,7 @@ use crate::facts::healing::has_failed;
 use crate::faults::{Effect, HEAL, completes, declares, is_custom, starts, stops};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Op, Process, name};
-use crate::judge::starvation::Stall;
+use crate::periods::Stall;
 use crate::rules::Rule;
 
 /// Identifies a gossip metadata entry by its owner and its key.

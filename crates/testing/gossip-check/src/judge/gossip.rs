@@ -1,11 +1,12 @@
 //! Merges the parts of invariant G2 into one check.
 
-use super::starvation::{Stall, has_stalled_phase};
+use super::starvation::has_stalled_phase;
 use super::{Check, Options, Validity};
 use crate::allowances::Allowance;
 use crate::facts::Facts;
 use crate::guarantees::Invariant::G2;
 use crate::invariants::g2;
+use crate::periods::Stall;
 
 pub(super) fn check(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options, stall: &Stall<'_>) -> Check {
     let g2::Outcome { late, has_compared, backwards, mut false_deaths } = g2::check(facts, bounds, stall);

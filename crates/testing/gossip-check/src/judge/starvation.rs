@@ -8,10 +8,8 @@ use std::ops::RangeInclusive;
 
 use super::{Check, Doubt};
 use crate::allowances::Allowance;
+use crate::periods::{Stall, is_stalled};
 use crate::rules::Rule;
-
-/// Returns how much of the time between two moments counts as stalled.
-pub(crate) type Stall<'a> = dyn Fn(i64, i64) -> i64 + 'a;
 
 /// What the harness measured, in nanoseconds of the history's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,11 +57,6 @@ impl Starvation {
 
         if exceeds_share || is_in_period { length } else { measured }
     }
-}
-
-/// Whether the whole period counts as stalled. Nothing less explains a failure that shows no delay to compare.
-pub(crate) fn is_stalled(stall: &Stall<'_>, from: i64, to: i64) -> bool {
-    stall(from, to) >= to.saturating_sub(from)
 }
 
 /// Whether the `window` before `time` is stalled, or a shorter phase at its end.

@@ -95,6 +95,6 @@ pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
 }
 
 /// The highest clock rate within the drift margin.
-const FASTEST: f64 = 1.0 + crate::facts::DRIFT_MARGIN_PPM as f64 / 1e6;
+const FASTEST: f64 = 1.0 + crate::DRIFT_MARGIN_PPM as f64 / 1e6;
 /// The lease clock counts whole milliseconds.
 const ROUNDING_MS: f64 = 5.0;

@@ -15,7 +15,7 @@ use crate::facts::leaders::terms;
 use crate::faults::spans::Span;
 use crate::findings::Tally;
 use crate::history::seconds;
-use crate::judge::starvation::Stall;
+use crate::periods::Stall;
 use crate::rules::Rule;
 
 /// Adds one comparison for each term of a slow leader.
