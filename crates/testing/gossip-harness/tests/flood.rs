@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_check::judge::Diagnostics;
 use gossip_client::{Amounts, Client, Consistency};
 use gossip_harness::cluster::{Cluster, Plan, Tuning};
-use gossip_harness::side_load::flood::{Flood, GROWING_TENANT, HELD, PAUSED, TENANT};
+use gossip_harness::side_load::flood::{Flood, GROWING_TENANT, HELD, TENANT};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -46,11 +46,6 @@ impl Node {
             .await
     }
 
-    async fn set_quota(&self, bytes: u64) {
-        let quota = Amounts { bytes: Some(bytes), shards: None, runs: None };
-        self.operator.set_quotas(self.operator.op_id(), Some(TENANT), quota, None).await.expect("quotas");
-    }
-
     /// Waits until the holder has completed this many more shards.
     /// Each takes about as long as three calls of every caller.
     async fn await_shards(&self, more: u64) {
@@ -86,50 +81,6 @@ async fn a_correct_node_passes() {
     let Diagnostics { system, harness, missing_evidence, notes, .. } = node.finish(flood).await;
     assert_eq!((system, harness, missing_evidence), (vec![], vec![], vec![]));
     assert_has(&notes, "shards completed at the quota");
-}
-
-#[tokio::test]
-async fn data_that_is_added_beyond_the_quota_is_a_failure() {
-    let node = Node::start().await;
-    let flood = node.flood().await.expect("a full quota");
-    node.set_quota(1 << 20).await;
-    node.await_shards(4).await;
-    let failures = node.finish(flood).await.system;
-    assert_has(&failures, "a new run beyond the quota");
-    assert_has(&failures, "new shards beyond the quota");
-}
-
-#[tokio::test]
-async fn a_quota_that_is_lost_after_the_flood_is_a_failure() {
-    let node = Node::start().await;
-    node.load_ended.send_replace(true);
-    let flood = node.flood().await.expect("a full quota");
-    node.set_quota(0).await;
-    assert_has(&node.finish(flood).await.system, "after the load, a run was created beyond the quota");
-}
-
-#[tokio::test]
-async fn a_rejected_holder_and_a_granted_claim_are_failures() {
-    let node = Node::start().await;
-    let flood = node.flood().await.expect("a full quota");
-    let operator = &node.operator;
-    operator.set_run_limit(operator.op_id(), PAUSED, None).await.expect("no limit");
-    node.await_shards(4).await;
-    operator.cancel_run(operator.op_id(), HELD, "").await.expect("cancelled");
-    // Nothing shows when the holder has seen the rejection.
-    sleep(Duration::from_secs(3)).await;
-    let failures = node.finish(flood).await.system;
-    assert_has(&failures, "at the quota, the holder's");
-    assert_has(&failures, "a claim in a paused run succeeded");
-}
-
-#[tokio::test]
-async fn a_deletion_that_makes_no_room_is_a_failure() {
-    let node = Node::start().await;
-    let flood = node.flood().await.expect("a full quota");
-    node.set_quota(1).await;
-    let failures = node.finish(flood).await.system;
-    assert_has(&failures, "no room was made: creating a run after a deletion: LIMIT_EXCEEDED");
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@ use crate::cluster::logs;
 use crate::cluster::machine::Machine;
 use crate::faults::power_loss::{self, Disk};
 use crate::faults::schedule::{Skew, node_name};
+use crate::record::finding::{Exemption, NodeCheck, NodeFailure};
 
 /// How long a node may take to start serving.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -109,7 +110,7 @@ pub struct Cluster {
     /// The clients' TLS credentials.
     pub tls: Option<Tls>,
     /// The nodes that did not stop in time.
-    pub stop_timeouts: Vec<String>,
+    pub stop_timeouts: Vec<NodeFailure>,
     /// It knows the nodes' processes.
     pub watchdog: Arc<Watchdog>,
     certs: Option<Certs>,
@@ -118,7 +119,7 @@ pub struct Cluster {
     client: Client,
     /// The membership changes that succeeded.
     changes: Vec<Change>,
-    deaths: Vec<String>,
+    deaths: Vec<NodeFailure>,
     /// The resources that the nodes depend on.
     pub machine: Machine,
     /// The resource that was exhausted on the machine when a node exited.
@@ -304,7 +305,11 @@ impl Cluster {
             // Report exited nodes first, because they may be why the others cannot serve.
             self.note_deaths();
             if let Some(node) = self.nodes.iter_mut().find_map(|node| (!node.process.is_up()).then_some(&node.name)) {
-                let death = self.deaths.iter().rfind(|death| death.starts_with(&format!("{node} ")));
+                let death = self
+                    .deaths
+                    .iter()
+                    .map(|death| &death.message)
+                    .rfind(|death| death.starts_with(&format!("{node} ")));
                 let what = death.cloned().unwrap_or_else(|| format!("{node} is not running"));
                 return Err(NodeEnded { what, resource_shortage: self.resource_shortage.clone() }.into());
             }
@@ -340,12 +345,13 @@ impl Cluster {
 
     fn note_deaths(&mut self) {
         for node in &mut self.nodes {
-            // A removed node is expected to exit. If it panics, its log shows that.
-            let Some(death) = node.process.take_death().filter(|_| !node.is_out()) else { continue };
+            // If a removed node panics, its log shows that.
+            let is_expected = Exemption::RemovedNode.applies_if(node.is_out());
+            let Some(death) = node.process.take_death().filter(|_| !is_expected) else { continue };
             if self.resource_shortage.is_none() {
                 self.resource_shortage = self.machine.resource_shortage(death.ends_with("(SIGKILL)"));
             }
-            self.deaths.push(death);
+            self.deaths.push(NodeFailure::of(NodeCheck::KeepsRunning, death));
         }
     }
 
@@ -356,7 +362,7 @@ impl Cluster {
     }
 
     /// The nodes that exited unexpectedly.
-    pub fn deaths(&mut self) -> &[String] {
+    pub fn deaths(&mut self) -> &[NodeFailure] {
         self.note_deaths();
         &self.deaths
     }
@@ -480,7 +486,7 @@ impl Cluster {
             if node.process.is_up()
                 && let Err(error) = node.process.terminate(STOP_TIMEOUT).await
             {
-                self.stop_timeouts.push(format!("{}: {error:#}", node.name));
+                self.stop_timeouts.push(NodeFailure::of(NodeCheck::Stops, format!("{}: {error:#}", node.name)));
             }
         }
     }

@@ -7,6 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 
+use crate::record::finding::Exemption;
+
 /// The number of errors that are kept for each log. Reports group them by kind. The others are only counted.
 const KEPT: usize = 500;
 
@@ -36,7 +38,8 @@ pub fn bad_lines(path: &Path) -> Result<(Vec<String>, usize)> {
         let line = line.with_context(|| format!("reading {}", path.display()))?;
         let line = String::from_utf8_lossy(&line);
         is_damaged = line.contains(DAMAGE_NOTE) || (is_damaged && !line.contains(r#""message":"starting""#));
-        if is_bad(&line) && !(is_damaged && line.contains(r#""target":"sled"#)) {
+        let is_expected = Exemption::DamagedDatabase.applies_if(is_damaged && line.contains(r#""target":"sled"#));
+        if is_bad(&line) && !is_expected {
             count += 1;
             if kept.len() < KEPT {
                 kept.push(format!("{}: {}", number + 1, line.trim_end()));

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use crate::cluster::{Environment, Process, Watchdog};
 use crate::faults::power_loss::Disk;
+use crate::record::finding::{Finding, LoadCheck};
 use crate::record::recorder::Recorder;
 
 /// Starts a workload's script in a way that the seed chooses.
@@ -165,9 +166,10 @@ pub(crate) fn failure(reason: &str, definite: bool, message: String) -> Error {
     Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message }
 }
 
-/// A message if this exit code is that of a panic.
-pub(crate) fn panic(code: Option<i32>, message: &str) -> Option<String> {
-    (code == Some(PANIC)).then(|| format!("gossipctl panicked: {}", message.trim()))
+/// A finding if this exit code is that of a panic.
+pub(crate) fn panic(code: Option<i32>, message: &str) -> Option<Finding> {
+    (code == Some(PANIC))
+        .then(|| Finding::of(LoadCheck::NoProgramPanic, format!("gossipctl panicked: {}", message.trim())))
 }
 
 /// A process that is restarted after a failure.
@@ -179,7 +181,7 @@ pub(crate) struct Supervised {
 
 impl Supervised {
     /// Restarts the process after a failure. Returns its exit code if it has just reported the outcome of its run.
-    pub(crate) async fn poll(&mut self, panics: &mut Vec<String>) -> Result<Option<i32>> {
+    pub(crate) async fn poll(&mut self, panics: &mut Vec<Finding>) -> Result<Option<i32>> {
         if self.restart_at.take_if(|at| *at <= Instant::now()).is_some() {
             self.process.start()?;
         }

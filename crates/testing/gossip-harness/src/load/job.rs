@@ -17,6 +17,7 @@ use self::list::List;
 use self::power::PowerLosses;
 use self::processes::Processes;
 use crate::load::gossipctl::{Script, Settings, failure};
+use crate::record::finding::Finding;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -30,7 +31,7 @@ pub fn is_job_bug(mutant: &str) -> bool {
 ///
 /// # Errors
 /// No job could be created, a file could not be used, or a process could not be started.
-pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<String>> {
+pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<Finding>> {
     let script = settings.install("gossip-job", processes::SCRIPT)?;
     let mut jobs = Jobs { settings, script, started: Vec::new(), running: None, panics: Vec::new() };
     while !*load_ended.borrow() {
@@ -61,7 +62,7 @@ struct Jobs {
     started: Vec<Job>,
     /// The processes of the last job, until it ends.
     running: Option<Processes>,
-    panics: Vec<String>,
+    panics: Vec<Finding>,
 }
 
 impl Jobs {
@@ -110,7 +111,7 @@ impl Jobs {
         }
     }
 
-    async fn finish(mut self) -> Result<Vec<String>> {
+    async fn finish(mut self) -> Result<Vec<Finding>> {
         ensure!(!self.started.is_empty(), "no job could be created");
         let mut deadline = Instant::now() + self.settings.liveness;
         while self.running.is_some() && Instant::now() < deadline {

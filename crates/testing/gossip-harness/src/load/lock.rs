@@ -10,6 +10,7 @@ use gossip_check::history::Value;
 use tokio::sync::watch;
 
 use crate::load::gossipctl::{self, Script, Settings, failure};
+use crate::record::finding::Finding;
 use crate::rng::Stream;
 
 /// The planted bug in which the set's storage accepts any fence. It needs no special build.
@@ -32,7 +33,7 @@ const FINAL_ELEMENT: i64 = 0;
 ///
 /// # Errors
 /// A file could not be written or read.
-pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<String>> {
+pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Result<Vec<Finding>> {
     let set = Set { script: settings.install("gossip-holder", SCRIPT)?, file: settings.write(SET, "0\n")?, settings };
     let next = AtomicI64::new(FINAL_ELEMENT + 1);
     let contend = async |contender: i64| {
@@ -60,7 +61,7 @@ struct Set {
 
 impl Set {
     /// Returns whether the outcome is known.
-    async fn update(&self, process: i64, element: i64, panics: &mut Vec<String>) -> bool {
+    async fn update(&self, process: i64, element: i64, panics: &mut Vec<Finding>) -> bool {
         let is_final = element == FINAL_ELEMENT;
         let request = Value::map([("element", element)]).with("final?", is_final);
         let call = self.settings.recorder.invoke(process, "update-set", request);

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::load::gossipctl::{Script, Settings, Supervised, failure};
-use crate::record::finding::{Finding, LoadCheck};
+use crate::record::finding::{Finding, LoadAllowance, LoadCheck};
 use crate::rng::Stream;
 
 const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-owner");
@@ -46,8 +46,6 @@ const QUIET_TIME: Duration = Duration::from_secs(10);
 
 /// How long a worker may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the commands of a killed worker may run: many leases, so that a busy machine cannot be the cause.
-const ORPHAN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Each round has all of these in a random order, so that a short run misses none.
 const CHANGES: [Change; 5] = [Change::Start, Change::Start, Change::Stop, Change::Kill, Change::Pause];
 
@@ -75,8 +73,7 @@ pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Resul
         workers: BTreeMap::new(),
         started: 0,
         changes: Vec::new(),
-        panics: Vec::new(),
-        orphan: None,
+        findings: Vec::new(),
     };
     pool.create(&load_ended).await?;
     for _ in 0..=MIN_WORKERS {
@@ -89,7 +86,19 @@ pub async fn run(settings: Settings, load_ended: watch::Receiver<bool>) -> Resul
         pool.change_workers().await?;
     }
     pool.finish().await?;
-    Ok(pool.panics.into_iter().map(Finding::other).chain(pool.orphan).collect())
+    Ok(pool.findings)
+}
+
+/// `code` is the exit code of a worker that has reported the outcome of its run. A pool has none.
+pub(super) fn check_exit(worker: &str, code: Option<i32>) -> Option<Finding> {
+    code.map(|code| Finding::of(LoadCheck::WorkerStays, format!("{worker} left the pool with exit code {code}")))
+}
+
+/// Checks a command that still runs, although its worker was killed.
+pub(super) fn check_orphan(item: &str, worker: &str, since_kill: Duration) -> Option<Finding> {
+    let limit = Duration::from_secs(LoadAllowance::OrphanTime.amount().into());
+    let message = format!("{item} still runs {limit:?} after {worker} was killed");
+    (since_kill > limit).then(|| Finding::of(LoadCheck::CommandStops, message))
 }
 
 fn item(number: u64) -> String {
@@ -107,9 +116,7 @@ struct Pool {
     started: usize,
     /// The rest of the current round.
     changes: Vec<Change>,
-    panics: Vec<String>,
-    /// A command that outlived its worker.
-    orphan: Option<Finding>,
+    findings: Vec<Finding>,
 }
 
 impl Pool {
@@ -131,9 +138,8 @@ impl Pool {
         while Instant::now() < end {
             sleep(Duration::from_millis(100)).await;
             for (name, worker) in &mut self.workers {
-                if let Some(code) = worker.poll(&mut self.panics).await? {
-                    self.panics.push(format!("{name} left the pool with exit code {code}"));
-                }
+                let code = worker.poll(&mut self.findings).await?;
+                self.findings.extend(check_exit(name, code));
             }
         }
         Ok(())
@@ -264,11 +270,10 @@ impl Pool {
     /// Kills the workers. Their supervisors must then stop all commands.
     async fn kill_all(&mut self) -> Result<()> {
         self.workers.clear();
-        let deadline = Instant::now() + ORPHAN_TIMEOUT;
+        let killed = Instant::now();
         while let Some((item, worker)) = self.observe().await?.first() {
-            if Instant::now() > deadline {
-                let message = format!("{item} still runs {ORPHAN_TIMEOUT:?} after {worker} was killed");
-                self.orphan = Some(Finding::of(LoadCheck::CommandStops, message));
+            if let Some(orphan) = check_orphan(item, worker, killed.elapsed()) {
+                self.findings.push(orphan);
                 break;
             }
         }

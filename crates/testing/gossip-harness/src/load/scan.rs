@@ -6,7 +6,7 @@
 mod corpus;
 mod outcome;
 mod repositories;
-mod workers;
+pub(super) mod workers;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,6 +25,7 @@ use self::workers::{LEASE, Workers};
 use crate::cluster::{Environment, Watchdog};
 use crate::faults::power_loss::{self, Disk};
 use crate::faults::proxy::Link;
+use crate::record::finding::Finding;
 use crate::record::recorder::Recorder;
 
 /// Each scanner's read rate in MB/s.
@@ -201,7 +202,7 @@ impl Scanning {
     /// After all faults, waits up to `timeout` for the last scan and reads all reports.
     ///
     /// Returns the scanners' panics, and the harness's own error if no scan could start.
-    pub async fn settle(mut self, timeout: Duration) -> (Vec<String>, Option<String>) {
+    pub async fn settle(mut self, timeout: Duration) -> (Vec<Finding>, Option<String>) {
         let until = Instant::now() + timeout;
         while self.is_running && Instant::now() < until {
             match self.workers.supervise().await {

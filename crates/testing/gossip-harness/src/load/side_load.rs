@@ -78,15 +78,11 @@ impl Violations {
     const KEPT: usize = 5;
 
     fn add(&self, check: LoadCheck, message: String) {
-        self.keep(Finding::of(check, message));
+        self.extend(Some(Finding::of(check, message)));
     }
 
-    /// Adds a failure that no guarantee describes.
-    fn add_other(&self, message: String) {
-        self.keep(Finding::other(message));
-    }
-
-    fn keep(&self, violation: Finding) {
+    fn extend(&self, violation: Option<Finding>) {
+        let Some(violation) = violation else { return };
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.iter().filter(|kept| kept.check == violation.check).count() < Self::KEPT {
             all.push(violation);

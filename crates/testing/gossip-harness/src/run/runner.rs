@@ -28,6 +28,7 @@ use crate::cluster::{Cluster, Node, NodeEnded, Plan};
 use crate::faults::schedule::{self, Schedule};
 use crate::load::gate::PauseBarrier;
 use crate::load::workload::{Caller, Duplicates, Kind, Lifecycle, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
+use crate::record::finding::{Exemption, NodeCheck, NodeFailure};
 use crate::record::recorder::Recorder;
 use crate::record::result::RunResult;
 use crate::record::store::{BUILD_FILE, Folder};
@@ -199,7 +200,7 @@ impl Run {
         let starvation = starvation::in_history(&measured.periods, &measured.node_load, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
         for (time, missed) in missed_deadlines.drain(..) {
-            match starvation.explain(&missed, time) {
+            match starvation.explain(&missed.message, time) {
                 Some(explained) => diagnostics.missing_evidence.push(explained),
                 None => node_failures.push(missed),
             }
@@ -240,7 +241,7 @@ impl Run {
     fn never_served(&self, folder: &Folder, error: anyhow::Error) -> Result<Outcome> {
         let Some(ended) = error.downcast_ref::<NodeEnded>() else { return Err(error) };
         let mut diagnostics = Diagnostics::default();
-        let mut failures = vec![format!("{error:#}")];
+        let mut failures = vec![NodeFailure::of(NodeCheck::Starts, format!("{error:#}"))];
         failures.extend(check_logs(self.spec.nodes, folder, &mut diagnostics));
         add_node_failures(&mut diagnostics, failures, ended.resource_shortage.clone());
         let times = Times::new(0.0, SystemTime::now());
@@ -345,7 +346,7 @@ pub fn analyze(folder: &Path) -> Result<Outcome> {
     let mut recording = results::read_history(&folder)?;
     if !ended {
         let bad_lines = check_logs(run.spec.nodes, &folder, &mut diagnostics);
-        diagnostics.system.extend(bad_lines);
+        diagnostics.system.extend(bad_lines.into_iter().map(|line| line.message));
         recording
             .truncated
             .get_or_insert_with(|| "the harness was killed before the run finished, or its disk was full".into());
@@ -381,7 +382,7 @@ fn archive_data_if_failed(cluster: &Cluster, outcome: &mut Outcome) {
 }
 
 /// Returns the panics and errors in the nodes' logs.
-fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> Vec<String> {
+fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> Vec<NodeFailure> {
     let mut bad = Vec::new();
     for name in (0..nodes).map(schedule::node_name) {
         match logs::bad_lines(&folder.file(&format!("{name}.log"))) {
@@ -392,18 +393,18 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) -> V
             Err(error) => diagnostics.harness.push(format!("{error:#}")),
         }
     }
-    bad
+    bad.into_iter().map(|line| NodeFailure::of(NodeCheck::CleanLog, line)).collect()
 }
 
 /// Failures of nodes are violations, unless the harness measured that a resource had run out. They are then
 /// unexplained, because the nodes may have used it up.
-fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<String>, resource_shortage: Option<String>) {
-    match resource_shortage {
-        Some(resource_shortage) => {
-            diagnostics.out_of_resources = true;
-            diagnostics.harness.push(format!("the machine ran out of resources: {resource_shortage}"));
-            diagnostics.harness.extend(failures);
-        }
-        None => drop(diagnostics.system.splice(..0, failures)),
+fn add_node_failures(diagnostics: &mut Diagnostics, failures: Vec<NodeFailure>, resource_shortage: Option<String>) {
+    let messages = failures.into_iter().map(|failure| failure.message);
+    if Exemption::ResourceShortage.applies_if(resource_shortage.is_some()) {
+        diagnostics.out_of_resources = true;
+        diagnostics.harness.extend(resource_shortage.map(|what| format!("the machine ran out of resources: {what}")));
+        diagnostics.harness.extend(messages);
+    } else {
+        diagnostics.system.splice(..0, messages);
     }
 }

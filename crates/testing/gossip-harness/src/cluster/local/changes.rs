@@ -2,12 +2,22 @@
 
 use gossip_check::judge::{Checker, Validity};
 use gossip_client::{Client, Error, OpId, Reason};
+use strum::VariantArray;
 
 use super::Cluster;
 use crate::record::result::Check;
 
 /// The service remembers 64 changes. Those without a response are not in the harness's list.
 const REPEATED: usize = 16;
+
+/// A request under the op id of an earlier change.
+#[derive(Clone, Copy, Debug, PartialEq, VariantArray)]
+enum Repetition {
+    /// The same change must get its first response.
+    Same,
+    /// The opposite change must be rejected as a conflict.
+    Opposite,
+}
 
 /// A change that succeeded.
 #[derive(Debug)]
@@ -32,21 +42,33 @@ impl Change {
 
     /// Sends the change again, and then its opposite under the same op id. Returns what was wrong.
     async fn repeat(&self, client: &Client) -> Result<Option<String>, Error> {
-        let Change { op, node, address, id } = self;
-        for (adds, expected) in [(id.is_some(), Ok(*id)), (id.is_none(), Err(Reason::OpIdConflict))] {
-            let seen = match Change::make(client, *op, node, address, adds).await {
+        for &repetition in Repetition::VARIANTS {
+            let seen = match Change::make(client, self.op, &self.node, &self.address, self.adds(repetition)).await {
                 Ok(again) => Ok(again.id),
                 Err(error) if matches!(error.kind(), Reason::OpIdConflict | Reason::BadChange) => Err(error.kind()),
                 Err(error) => return Err(error),
             };
-            if seen != expected {
-                let what = if adds { "adding" } else { "removing" };
-                return Ok(Some(format!(
-                    "{what} {node} under the used op id {op} gave {seen:?}, but must give {expected:?}"
-                )));
+            if let Some(wrong) = self.check(repetition, seen) {
+                return Ok(Some(wrong));
             }
         }
         Ok(None)
+    }
+
+    fn adds(&self, repetition: Repetition) -> bool {
+        self.id.is_some() == (repetition == Repetition::Same)
+    }
+
+    fn check(&self, repetition: Repetition, seen: Result<Option<u64>, Reason>) -> Option<String> {
+        let Change { op, node, id, .. } = self;
+        let expected = match repetition {
+            Repetition::Same => Ok(*id),
+            Repetition::Opposite => Err(Reason::OpIdConflict),
+        };
+
+        let what = if self.adds(repetition) { "adding" } else { "removing" };
+        let message = format!("{what} {node} under the used op id {op} gave {seen:?}, but must give {expected:?}");
+        (seen != expected).then_some(message)
     }
 }
 
@@ -72,5 +94,30 @@ impl Cluster {
             Err(error) => (Validity::Unknown, format!("cannot repeat the changes: {error:#}")),
         };
         Some(Checker::new(Check::Membership.id(), verdict, detail))
+    }
+}
+
+#[cfg(test)]
+mod table {
+    use gossip_check::table::Table;
+
+    use super::*;
+
+    #[test]
+    fn each_repetition_can_fail() {
+        let addition = Change { op: OpId::random(), node: "n4".into(), address: String::new(), id: Some(4) };
+        let mut table = Table::new(Repetition::VARIANTS);
+
+        for (repetition, responses) in [
+            (Repetition::Same, [Ok(Some(4)), Ok(Some(5))]),
+            (Repetition::Opposite, [Err(Reason::OpIdConflict), Ok(None)]),
+            (Repetition::Opposite, [Err(Reason::OpIdConflict), Err(Reason::BadChange)]),
+        ] {
+            table.rule(repetition, |has_defect| {
+                let wrong = addition.check(repetition, responses[usize::from(has_defect)]);
+                Vec::from_iter(wrong.map(|_| repetition))
+            });
+        }
+        table.finish().unwrap();
     }
 }

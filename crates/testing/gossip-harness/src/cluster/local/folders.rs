@@ -12,6 +12,7 @@ use crate::cluster::damage::{self, Damaged};
 use crate::cluster::logs;
 use crate::faults::power_loss::Disk;
 use crate::faults::schedule::Damage;
+use crate::record::finding::{Exemption, NodeCheck, NodeFailure};
 
 /// How long a node with a damaged disk may take to exit or to start serving.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -134,16 +135,18 @@ impl Cluster {
         while begun.elapsed() < REFUSAL_TIMEOUT {
             if let Some((code, words)) = self.nodes[number].process.ended(Duration::from_millis(100)).await {
                 if code != Some(DAMAGED) {
-                    self.deaths.push(format!("{name}: {what}; it exited with {code:?} instead of {DAMAGED}: {words}"));
+                    let message = format!("{name}: {what}; it exited with {code:?} instead of {DAMAGED}: {words}");
+                    self.deaths.push(NodeFailure::of(NodeCheck::DamageExitCode, message));
                 }
                 return Ok((what, true));
             }
             if self.ready(number).await == Some(true) {
-                if is_live {
-                    self.deaths.push(format!("{name} started normally although {what}"));
+                let message = format!("{name} started normally although {what}");
+                if !Exemption::UnusedData.applies_if(!is_live) {
+                    self.deaths.push(NodeFailure::of(NodeCheck::RefusesDamage, message));
                 } else if self.export(intact.path()).await? != self.export(damaged.path()).await? {
-                    self.deaths
-                        .push(format!("{name} started normally although {what}, which changed its stored state"));
+                    let message = format!("{message}, which changed its stored state");
+                    self.deaths.push(NodeFailure::of(NodeCheck::RefusesChangedState, message));
                 }
                 break;
             }

@@ -1,10 +1,11 @@
 //! Transfers the leadership, and checks the response.
 
 use super::Cluster;
+use crate::record::finding::{NodeCheck, NodeFailure};
 
 impl Cluster {
     /// Asks the leader to hand over to the next node. Returns `None` if a call fails, as it may under faults.
-    pub async fn transfer_leadership(&self) -> Option<Result<(), String>> {
+    pub async fn transfer_leadership(&self) -> Option<Result<(), NodeFailure>> {
         let from = self.leader().await?;
         let to = Some((from + 1) % self.nodes.len()).filter(|to| *to != from)?;
         let name = &self.nodes[to].name;
@@ -12,12 +13,17 @@ impl Cluster {
         let reported = self.direct(from).transfer_leader(Some(name)).await.ok()?;
         // The new leader may have been replaced already, but its term cannot fall.
         let after = self.direct(to).status().await.ok()?;
-        if reported == *name && after.term > before.term {
-            return Some(Ok(()));
+        Some(Self::check_transfer(name, &reported, [before.term, after.term]))
+    }
+
+    /// Checks the leader that a transfer to `name` has reported, and the terms around it.
+    pub(crate) fn check_transfer(name: &str, reported: &str, [before, after]: [u64; 2]) -> Result<(), NodeFailure> {
+        if reported == name && after > before {
+            return Ok(());
         }
-        Some(Err(format!(
-            "a transfer to {name} in term {} succeeded with the leader {reported:?}, and {name} is in term {}",
-            before.term, after.term
-        )))
+
+        let outcome = format!("succeeded with the leader {reported:?}, and {name} is in term {after}");
+        let message = format!("a transfer to {name} in term {before} {outcome}");
+        Err(NodeFailure::of(NodeCheck::Transfers, message))
     }
 }

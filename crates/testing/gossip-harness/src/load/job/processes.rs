@@ -5,6 +5,7 @@ use anyhow::Result;
 use super::is_job_bug;
 use crate::faults::power_loss::missing_sync;
 use crate::load::gossipctl::{Script, Settings, Supervised};
+use crate::record::finding::Finding;
 
 pub(super) const SCRIPT: &str = include_str!("../../../../../../jepsen/gossip-rs/resources/gossip-job");
 
@@ -44,7 +45,7 @@ impl Processes {
     }
 
     /// Returns the exit code of the first process that reports the job's outcome.
-    pub(super) async fn poll(&mut self, panics: &mut Vec<String>) -> Result<Option<i32>> {
+    pub(super) async fn poll(&mut self, panics: &mut Vec<Finding>) -> Result<Option<i32>> {
         for supervised in &mut self.0 {
             if let Some(code) = supervised.poll(panics).await? {
                 return Ok(Some(code));

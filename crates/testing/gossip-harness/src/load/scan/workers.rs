@@ -11,6 +11,7 @@ use crate::cluster::{Environment, Process, Watchdog};
 use crate::faults::power_loss::Disk;
 use crate::faults::proxy::{Link, LinkState, Rule};
 use crate::faults::schedule::node_name;
+use crate::record::finding::{Finding, LoadCheck};
 use crate::record::recorder::Recorder;
 use crate::rng::Stream;
 
@@ -22,6 +23,11 @@ const WORKERS: usize = 3;
 const RESTART: Duration = Duration::from_millis(500);
 /// A panic's exit code.
 const PANIC: i32 = 101;
+
+/// A finding if this exit code is that of a panic.
+pub(crate) fn panic(code: Option<i32>, message: &str) -> Option<Finding> {
+    (code == Some(PANIC)).then(|| Finding::of(LoadCheck::NoScannerPanic, message.into()))
+}
 
 #[derive(Debug)]
 struct Worker {
@@ -49,7 +55,7 @@ pub(super) struct Workers {
     /// The last message of the scanner that most recently exited.
     last_error: Option<String>,
     /// The messages of scanners that panicked.
-    pub(super) panics: Vec<String>,
+    pub(super) panics: Vec<Finding>,
 }
 
 impl Workers {
@@ -113,9 +119,7 @@ impl Workers {
             if let Some((code, message)) = worker.process.ended(Duration::from_millis(1)).await {
                 has_ended |= code == Some(0);
                 let message = format!("{} exited with {code:?}: {message}", worker.name);
-                if code == Some(PANIC) {
-                    self.panics.push(message.clone());
-                }
+                self.panics.extend(panic(code, &message));
                 self.last_error = Some(message);
                 worker.recovers_at = Some(now + RESTART);
             }

@@ -4,6 +4,8 @@
 //! Every later request that adds data must therefore fail, and every request of the holder must succeed.
 
 mod growth;
+#[cfg(test)]
+pub(super) mod table;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{RETRY_DELAY, Violations, join_all, until_load_ends};
+use crate::record::finding::LoadCheck;
 
 /// The flooding tenant.
 pub const TENANT: &str = "flood";
@@ -25,7 +28,7 @@ pub const GROWING_TENANT: &str = "flood-growth";
 /// The run in which the tenant's holder works. Deleting it makes room for all delayed requests, and for one more run.
 pub const HELD: &str = "held";
 /// A run that may have no leases.
-pub const PAUSED: &str = "paused";
+const PAUSED: &str = "paused";
 /// A run that is never started, so only the quota keeps it from getting shards.
 const OPEN: &str = "open";
 /// The run that every caller tries to create.
@@ -153,6 +156,10 @@ impl Tenant {
             self.until_decided(|op| client.register_shards(op, run, shards(count), true)).await?;
         }
         self.until_decided(|op| client.set_run_limit(op, PAUSED, Some(0))).await?;
+        self.add_empty_runs().await
+    }
+
+    async fn add_empty_runs(&self) -> Result<()> {
         // The number of runs is bounded, in case the service counts no bytes.
         for number in 0..QUOTA / RUN_BYTES {
             let used = self.used().await?;
@@ -164,7 +171,7 @@ impl Tenant {
                 Err(error) => bail!("a run was rejected at {used} of {QUOTA} bytes: {error}"),
             }
         }
-        self.violations.add_other(format!("runs were created beyond the quota of {QUOTA} bytes"));
+        self.violations.add(LoadCheck::QuotaFills, format!("runs were created beyond the quota of {QUOTA} bytes"));
         Ok(())
     }
 
@@ -183,32 +190,38 @@ impl Tenant {
 
     /// Alternates claims and creations. Each caller starts at a different point of the cycle.
     async fn call(self, number: usize) {
-        let Tenant { client, counts, .. } = &self;
         for turn in number.. {
-            let op = client.op_id();
-            let (what, outcome) = match turn % 4 {
-                1 => ("a new run beyond the quota", client.create_run(op, EXCESS, Vec::new()).await.map(drop)),
-                3 => {
-                    let outcome = client.register_shards(op, OPEN, shards(EXCESS_SHARDS), false).await;
-                    ("new shards beyond the quota", outcome.map(drop))
-                }
-                _ => {
-                    let outcome = client.claim(op, PAUSED, "flooder", LEASE, Duration::ZERO).await;
-                    ("a claim in a paused run", outcome.map(drop))
-                }
-            };
-            let (expected, rejected) = match turn % 2 {
-                0 => (Reason::NoShardFree, &counts.rejected_claims),
-                _ => (Reason::LimitExceeded, &counts.rejected_creations),
-            };
-            match outcome {
-                Err(error) if error.kind() == expected => _ = rejected.fetch_add(1, Relaxed),
-                Err(error) if error.is_passing() => _ = counts.failed_calls.fetch_add(1, Relaxed),
-                // `RUN_EXISTS`, for example, shows that a call without a response has succeeded.
-                Err(error) => self.violations.add_other(format!("the request for {what} returned {error}")),
-                Ok(()) => self.violations.add_other(format!("the request for {what} succeeded")),
-            }
+            self.send(turn).await;
             sleep(INTERVAL).await;
+        }
+    }
+
+    async fn send(&self, turn: usize) {
+        let Tenant { client, counts, .. } = self;
+        let op = client.op_id();
+        let (what, outcome) = match turn % 4 {
+            1 => ("a new run beyond the quota", client.create_run(op, EXCESS, Vec::new()).await.map(drop)),
+            3 => {
+                let outcome = client.register_shards(op, OPEN, shards(EXCESS_SHARDS), false).await;
+                ("new shards beyond the quota", outcome.map(drop))
+            }
+            _ => {
+                let outcome = client.claim(op, PAUSED, "flooder", LEASE, Duration::ZERO).await;
+                ("a claim in a paused run", outcome.map(drop))
+            }
+        };
+        let (expected, rejected) = match turn % 2 {
+            0 => (Reason::NoShardFree, &counts.rejected_claims),
+            _ => (Reason::LimitExceeded, &counts.rejected_creations),
+        };
+        match outcome {
+            Err(error) if error.kind() == expected => _ = rejected.fetch_add(1, Relaxed),
+            Err(error) if error.is_passing() => _ = counts.failed_calls.fetch_add(1, Relaxed),
+            // `RUN_EXISTS`, for example, shows that a call without a response has succeeded.
+            Err(error) => {
+                self.violations.add(LoadCheck::FloodRejected, format!("the request for {what} returned {error}"))
+            }
+            Ok(()) => self.violations.add(LoadCheck::FloodRejected, format!("the request for {what} succeeded")),
         }
     }
 
@@ -216,7 +229,7 @@ impl Tenant {
     async fn hold(self, duration: Duration) -> Result<()> {
         for shard in 0..HELD_SHARDS {
             if let Err(error) = self.finish_shard(shard, duration / u32::from(HELD_SHARDS)).await {
-                self.violations.add_other(format!("at the quota, the holder's {error:#}"));
+                self.violations.add(LoadCheck::HolderAtQuota, format!("at the quota, the holder's {error:#}"));
                 break;
             }
             self.counts.completed_shards.fetch_add(1, Relaxed);
@@ -242,7 +255,9 @@ impl Tenant {
         match self.create("before-deletion").await {
             Err(error) if error.kind() == Reason::LimitExceeded => {}
             Err(error) => return Err(error.into()),
-            Ok(()) => self.violations.add_other("after the load, a run was created beyond the quota".into()),
+            Ok(()) => {
+                self.violations.add(LoadCheck::QuotaStays, "after the load, a run was created beyond the quota".into())
+            }
         }
         let steps = async {
             self.until_decided(|op| client.cancel_run(op, HELD, "to make room")).await.context("cancelling a run")?;
@@ -254,7 +269,7 @@ impl Tenant {
             self.create("after-deletion").await.context("creating a run after a deletion")
         };
         if let Err(error) = steps.await {
-            self.violations.add_other(format!("no room was made: {error:#}"));
+            self.violations.add(LoadCheck::DeletionMakesRoom, format!("no room was made: {error:#}"));
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::faults::proxy::{Link, LinkState, Rule};
 use crate::record::events::Event;
-use crate::record::finding::LoadCheck;
+use crate::record::finding::{Finding, LoadAllowance, LoadCheck};
 use crate::record::recorder::{Call, FirstProcess};
 use crate::rng::Stream;
 
@@ -136,21 +136,51 @@ impl Guards {
         for run in client.list_runs(None, 1000, Consistency::Linearizable).await?.value.items {
             for shard in client.list_shards(&run.run, None, None, 0, Consistency::Linearizable).await?.value.items {
                 let missing = keys(&shard.range.start).find(|key| !processed.contains(&(run.run.clone(), *key)));
-                let name = shard.shard;
-                match (shard.status, missing) {
-                    (ShardStatus::Done, Some(key)) => {
-                        self.violations
-                            .add_other(format!("shard {name} was completed, but key {key:?} was never processed"));
-                    }
-                    (ShardStatus::Parked, _) => {
-                        self.violations.add_other(format!("shard {name} was parked without cause"))
-                    }
-                    _ => {}
-                }
+                self.violations.extend(check_shard(&shard.shard, shard.status, missing));
             }
         }
         Ok(())
     }
+}
+
+/// `missing` is a key of the shard that no worker has processed.
+pub(super) fn check_shard(name: &str, status: ShardStatus, missing: Option<[u8; 2]>) -> Option<Finding> {
+    match (status, missing) {
+        (ShardStatus::Done, Some(key)) => {
+            let message = format!("shard {name} was completed, but key {key:?} was never processed");
+            Some(Finding::of(LoadCheck::KeysProcessed, message))
+        }
+        (ShardStatus::Parked, _) => {
+            Some(Finding::of(LoadCheck::NotParked, format!("shard {name} was parked without cause")))
+        }
+        _ => None,
+    }
+}
+
+/// If the lease is lost, `Client::work` must drop this future at its next poll.
+pub(super) async fn check_work_stops(shard: &str, lease: Result<(), Lost>) -> Option<Finding> {
+    lease.err().filter(|lost| *lost != Lost::Finished)?;
+    for _ in 0..10 {
+        sleep(CHECK_INTERVAL).await;
+    }
+
+    let message = format!("Client::work kept running on shard {shard} after its lease was lost");
+    Some(Finding::of(LoadCheck::WorkStops, message))
+}
+
+/// `status` is that of the run after `Client::work` has returned.
+pub(super) fn check_work_continues(run: &str, status: RunStatus) -> Option<Finding> {
+    let message = format!("Client::work returned before run {run} had ended");
+    (status == RunStatus::Active).then(|| Finding::of(LoadCheck::WorkContinues, message))
+}
+
+/// A guard must keep trying to renew its lease until its notice is due. A delay can only make it seem later.
+pub(super) fn check_loss(lease: Duration, time_left: Duration) -> Option<Finding> {
+    let notice = lease * LoadAllowance::Notice.amount() / 100;
+    let early = time_left.saturating_sub(notice);
+
+    let message = format!("a guard gave up its lease {early:?} before its notice was due");
+    (!early.is_zero()).then(|| Finding::of(LoadCheck::GuardPersists, message))
 }
 
 fn shards(run: &str) -> Vec<ShardSpec> {
@@ -179,22 +209,15 @@ impl Attempt<'_> {
         let Guards { context, violations, .. } = self.guards;
         let each = |shard: Shard| async move {
             let result = self.process(shard.guard(), |key| shard.needs(key), |key| shard.checkpoint(key)).await;
-            if shard.guard().check().is_err_and(|lost| lost != Lost::Finished) {
-                // `Client::work` must drop this future at its next poll.
-                for _ in 0..10 {
-                    sleep(CHECK_INTERVAL).await;
-                }
-                violations.add(
-                    LoadCheck::WorkStops,
-                    format!("Client::work kept running on shard {} after its lease was lost", shard.name()),
-                );
-            }
+            violations.extend(check_work_stops(shard.name(), shard.guard().check()).await);
             result
         };
         client.work_with(run, name, self.options, each).await?;
-        match client.get_run(run, Consistency::Linearizable).await?.value.status {
-            RunStatus::Active => violations.add_other(format!("Client::work returned before run {run} had ended")),
-            _ => context.events.add(Event::WorkFinished),
+
+        let status = client.get_run(run, Consistency::Linearizable).await?.value.status;
+        match check_work_continues(run, status) {
+            None => context.events.add(Event::WorkFinished),
+            violation => violations.extend(violation),
         }
         Ok(())
     }
@@ -225,8 +248,7 @@ impl Attempt<'_> {
 struct Section<'a> {
     guards: &'a Guards,
     guard: &'a LeaseGuard,
-    /// How long before the end of its lease the guard may give it up.
-    notice: Duration,
+    lease_length: Duration,
     call: Option<Call>,
     entered: i64,
     last_valid: i64,
@@ -244,18 +266,16 @@ impl<'a> Section<'a> {
         let call = Some(recorder.invoke(attempt.process, "section", value));
         let entered = recorder.now();
         let first_belief = guard.believed_until();
-        let notice = attempt.options.lease / 10;
-        Section { guards, guard, notice, call, entered, last_valid: entered, first_belief, is_disconnected: false }
-    }
-
-    /// A guard must keep trying to renew its lease until its notice is due. A delay can only make it seem later.
-    fn check_loss(&self) {
-        if self.guard.check() != Err(Lost::Unconfirmed) {
-            return;
-        }
-        let early = self.guard.believed_until().before(self.notice).since(Moment::now());
-        if !early.is_zero() {
-            self.guards.violations.add_other(format!("a guard gave up its lease {early:?} before its notice was due"));
+        let lease_length = attempt.options.lease;
+        Section {
+            guards,
+            guard,
+            lease_length,
+            call,
+            entered,
+            last_valid: entered,
+            first_belief,
+            is_disconnected: false,
         }
     }
 
@@ -275,7 +295,11 @@ impl<'a> Section<'a> {
 impl Drop for Section<'_> {
     fn drop(&mut self) {
         let Context { recorder, events, .. } = &self.guards.context;
-        self.check_loss();
+        if self.guard.check() == Err(Lost::Unconfirmed) {
+            let time_left = self.guard.believed_until().since(Moment::now());
+            self.guards.violations.extend(check_loss(self.lease_length, time_left));
+        }
+
         let belief = self.guard.believed_until();
         if belief > self.first_belief {
             events.add(Event::GuardRenewed);

@@ -12,7 +12,8 @@ use gossip_client::{Client, Options, Reason, ShardSpec};
 use tokio::time::sleep;
 
 use super::{Context, RETRY_DELAY, Violations};
-use crate::record::recorder::FirstProcess;
+use crate::record::finding::{Finding, LoadCheck};
+use crate::record::recorder::{Call, FirstProcess};
 
 /// The limit for the metadata of one shard.
 pub(super) const SHARD_BYTES: u64 = 16 << 10;
@@ -36,13 +37,22 @@ pub(super) async fn run(context: Context, link_rate: u64, violations: Violations
         let leader = client.pinned(leader_address(&context).await);
         let shards = (0..bytes / SHARD_BYTES).map(shard).collect();
         let call = context.recorder.invoke(process, LARGE_WRITE, Value::map([("bytes", i64::try_from(bytes)?)]));
-        match leader.register_shards(client.op_id(), "absent", shards, false).await {
-            Err(error) if error.kind() == Reason::RunNotFound => call.ok(|sent| sent),
-            Err(error) => _ = call.failed(&error),
-            Ok(_) => violations.add_other("shards were registered in a run that does not exist".into()),
-        }
+        violations.extend(write(&leader, shards, call).await);
     }
     Ok(())
+}
+
+/// Sends one write, and records its outcome.
+pub(super) async fn write(leader: &Client, shards: Vec<ShardSpec>, call: Call) -> Option<Finding> {
+    match leader.register_shards(leader.op_id(), "absent", shards, false).await {
+        Err(error) if error.kind() == Reason::RunNotFound => call.ok(|sent| sent),
+        Err(error) => _ = call.failed(&error),
+        Ok(_) => {
+            let message = "shards were registered in a run that does not exist";
+            return Some(Finding::of(LoadCheck::LargeWriteRejected, message.into()));
+        }
+    }
+    None
 }
 
 /// A shard with the largest metadata.

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Context, Violations, release_nothing};
 use crate::record::events::Event;
+use crate::record::finding::{Finding, LoadCheck};
 
 /// The time between requests, short enough to keep the client's pipeline open.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -21,18 +22,21 @@ pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Res
     };
     loop {
         let ((slow, slow_at), (fast, fast_at)) = tokio::join!(biased; release("absent"), release(""));
-        match (slow, fast) {
-            (slow @ (Ok(()) | Err(Reason::InvalidArgument)), _) => {
-                violations.add_other(format!("a release in a run that does not exist returned {slow:?}"));
-            }
-            (_, fast @ (Ok(()) | Err(Reason::RunNotFound))) => {
-                violations.add_other(format!("a release without a run name returned {fast:?}"));
-            }
-            (Err(Reason::RunNotFound), Err(Reason::InvalidArgument)) if fast_at < slow_at => {
-                context.events.add(Event::ResponseOvertaken);
-            }
-            _ => {}
+        violations.extend(check(slow, fast));
+        if (slow, fast) == (Err(Reason::RunNotFound), Err(Reason::InvalidArgument)) && fast_at < slow_at {
+            context.events.add(Event::ResponseOvertaken);
         }
         sleep(INTERVAL).await;
     }
+}
+
+/// Checks the responses to the well-formed request and to the malformed one.
+pub(super) fn check(slow: Result<(), Reason>, fast: Result<(), Reason>) -> Option<Finding> {
+    if matches!(slow, Ok(()) | Err(Reason::InvalidArgument)) {
+        let message = format!("a release in a run that does not exist returned {slow:?}");
+        return Some(Finding::of(LoadCheck::OvertakenResponse, message));
+    }
+
+    let message = format!("a release without a run name returned {fast:?}");
+    matches!(fast, Ok(()) | Err(Reason::RunNotFound)).then(|| Finding::of(LoadCheck::OvertakingResponse, message))
 }

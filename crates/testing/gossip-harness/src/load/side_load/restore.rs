@@ -79,8 +79,13 @@ pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<Finding>> {
     }
 
     restored.stop().await;
-    violations.extend(restored.deaths().iter().map(|death| Finding::other(format!("restored node {death}"))));
+    violations.extend(exits(&mut restored));
     Ok(violations)
+}
+
+pub(super) fn exits(restored: &mut Cluster) -> Vec<Finding> {
+    let messages = restored.deaths().iter().map(|death| format!("restored node {}", death.message));
+    messages.map(|message| Finding::of(LoadCheck::RestoredNodesRun, message)).collect()
 }
 
 pub(super) fn not_above(check: LoadCheck, what: &str, restored: u64, original: u64) -> Option<Finding> {

@@ -1,14 +1,17 @@
-//! The rows for the checks behind `load`. They interfere with a real node, or edit its responses.
+//! The rows for the checks that the loads make. They interfere with a real node, or edit its responses.
 
+use futures::FutureExt;
+use gossip_check::history::Value;
 use gossip_check::table::Table;
+use gossip_client::{Lost, ShardStatus};
 use gossip_tls::Dialer;
 use strum::VariantArray;
 
 use super::*;
 use crate::cluster::{Cluster, fixtures};
-
-/// Only a bug in the client or in `gossipctl` can fail these.
-const WITHOUT_ROW: [LoadCheck; 2] = [LoadCheck::WorkStops, LoadCheck::CommandStops];
+use crate::load::workload::Watcher;
+use crate::load::{gossipctl, pool, scan};
+use crate::record::finding::LoadAllowance;
 
 /// Replaces `gossip-worker restore --data FOLDER` by a copy of the original node's data.
 const RESTORES_BY_COPY: &str = r#"
@@ -18,13 +21,19 @@ const RESTORES_BY_COPY: &str = r#"
 /// Replaces the backup, which is the ninth argument, by one from before the first run was created.
 const RESTORES_EMPTY: &str = r#"if [ "$1" = restore ]; then cp "$0.empty" "$9"; fi"#;
 
-fn failed(findings: impl IntoIterator<Item = Finding>) -> Vec<LoadCheck> {
-    findings.into_iter().filter_map(|finding| finding.check).collect()
+pub(super) fn failed(findings: impl IntoIterator<Item = Finding>) -> Vec<LoadCheck> {
+    findings.into_iter().map(|finding| finding.check).collect()
 }
 
 /// Adds a row whose control and defect have already run.
-fn add(table: &mut Table, check: LoadCheck, [control, defect]: [&[LoadCheck]; 2]) {
+pub(super) fn add(table: &mut Table, check: LoadCheck, [control, defect]: [&[LoadCheck]; 2]) {
     table.rule(check, |has_defect| if has_defect { defect.to_vec() } else { control.to_vec() });
+}
+
+/// Adds a row for a check of one observation.
+fn add_observed<T>(table: &mut Table, check: LoadCheck, observations: [T; 2], judge: impl Fn(T) -> Option<Finding>) {
+    let [control, defect] = observations.map(|observation| failed(judge(observation)));
+    add(table, check, [&control, &defect]);
 }
 
 fn context(cluster: &Cluster) -> Context {
@@ -127,18 +136,81 @@ async fn restore_rows(table: &mut Table) {
     }
 }
 
+async fn guard_rows(table: &mut Table) {
+    let work = || guards::check_work_stops("shard", Err(Lost::Unconfirmed));
+    let dropped_at_next_poll = work().now_or_never().flatten();
+    add(table, LoadCheck::WorkStops, [&failed(dropped_at_next_poll), &failed(work().await)]);
+
+    let statuses = [RunStatus::Done, RunStatus::Active];
+    add_observed(table, LoadCheck::WorkContinues, statuses, |status| guards::check_work_continues("run", status));
+    table.limit(LoadAllowance::Notice, LoadCheck::GuardPersists, [100, 101], |millis_left| {
+        failed(guards::check_loss(Duration::from_secs(1), Duration::from_millis(millis_left)))
+    });
+
+    let check_shard = |(status, missing)| guards::check_shard("shard", status, missing);
+    let done = (ShardStatus::Done, None);
+    add_observed(table, LoadCheck::KeysProcessed, [done, (ShardStatus::Done, Some([0, 7]))], check_shard);
+    add_observed(table, LoadCheck::NotParked, [done, (ShardStatus::Parked, None)], check_shard);
+}
+
+fn program_rows(table: &mut Table) {
+    let codes = [Some(1), Some(101)];
+    add_observed(table, LoadCheck::NoProgramPanic, codes, |code| gossipctl::panic(code, ""));
+    add_observed(table, LoadCheck::NoScannerPanic, codes, |code| scan::workers::panic(code, ""));
+    add_observed(table, LoadCheck::WorkerStays, [None, Some(0)], |code| pool::check_exit("w1", code));
+    table.limit(LoadAllowance::OrphanTime, LoadCheck::CommandStops, [20_000, 20_001], |millis| {
+        failed(pool::check_orphan("feed-0", "w1", Duration::from_millis(millis)))
+    });
+}
+
+async fn response_rows(table: &mut Table, context: &Context) {
+    let client = &context.client;
+    let slow = release_nothing(client, "absent").await.map_err(|error| error.kind());
+    let fast = release_nothing(client, "").await.map_err(|error| error.kind());
+    for wrong in [fast, Ok(())] {
+        add_observed(table, LoadCheck::OvertakenResponse, [slow, wrong], |slow| overtaking::check(slow, fast));
+    }
+    for wrong in [slow, Ok(())] {
+        add_observed(table, LoadCheck::OvertakingResponse, [fast, wrong], |fast| overtaking::check(slow, fast));
+    }
+
+    for wrong in [17, 16] {
+        add_observed(table, LoadCheck::WatchOrder, [18, wrong], |change| waits::check_order(17, change));
+    }
+
+    let view = client.members().await.unwrap();
+    let doubled = [&view[..], &view[..1]].concat();
+    add_observed(table, LoadCheck::UniqueMembers, [view, doubled], |view| Watcher::check_members("n1", &view));
+
+    let client = client.for_tenant("large");
+    let write = async || {
+        let call = context.recorder.invoke(0, "write", Value::Nil);
+        failed(large_writes::write(&client, vec![large_writes::shard(0)], call).await)
+    };
+    let control = write().await;
+    client.create_run(client.op_id(), "absent", Vec::new()).await.unwrap();
+    add(table, LoadCheck::LargeWriteRejected, [&control, &write().await]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn each_check_of_a_load_can_fail() {
-    let checks: Vec<LoadCheck> = LoadCheck::VARIANTS.iter().copied().filter(|it| !WITHOUT_ROW.contains(it)).collect();
-    let mut table = Table::new(&checks);
+    let mut table = Table::new(LoadCheck::VARIANTS).requiring(LoadAllowance::VARIANTS);
+    guard_rows(&mut table).await;
+    program_rows(&mut table);
 
     let folder = tempfile::tempdir().unwrap();
-    let cluster = fixtures::start(1, folder.path(), "").await;
+    let mut cluster = fixtures::start(1, folder.path(), "").await;
     let context = context(&cluster);
     backup_rows(&mut table, &context.client).await;
     page_rows(&mut table, &context.client).await;
     forwarding_rows(&mut table, &context).await;
+    response_rows(&mut table, &context).await;
+    flood::table::rows(&mut table, &context.client).await;
+
+    let control = failed(restore::exits(&mut cluster));
+    fixtures::crash(&mut cluster, folder.path());
+    add(&mut table, LoadCheck::RestoredNodesRun, [&control, &failed(restore::exits(&mut cluster))]);
 
     let (control, defect) = tokio::join!(forwarding_after_faults(false), forwarding_after_faults(true));
     add(&mut table, LoadCheck::ForwardingRecovers, [&control, &defect]);

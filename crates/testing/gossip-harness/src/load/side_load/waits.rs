@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::faults::proxy::Link;
+use crate::record::finding::{Finding, LoadCheck};
 use crate::record::recorder::{FirstProcess, Recorder};
 use crate::rng::Stream;
 
@@ -104,6 +105,12 @@ pub(super) async fn run(context: Context, kind: Kind, violations: Violations) ->
         sleep(RETRY_DELAY).await;
     }
     Ok(())
+}
+
+/// Checks the log indexes of two consecutive changes from one watch.
+pub(super) fn check_order(previous: u64, change: u64) -> Option<Finding> {
+    let message = format!("a watch returned the change of entry {change} after that of {previous}");
+    (change <= previous).then(|| Finding::of(LoadCheck::WatchOrder, message))
 }
 
 impl Round<'_> {
@@ -201,10 +208,7 @@ impl Round<'_> {
             while let Some(Ok(run)) = watch.next().await {
                 let change = run.value.changed_at;
                 let previous = sender.send_replace(change);
-                if change <= previous {
-                    self.violations
-                        .add_other(format!("a watch returned the change of entry {change} after that of {previous}"));
-                }
+                self.violations.extend(check_order(previous, change));
             }
             drop(sender);
             std::future::pending().await

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::caller::Caller;
 use super::reads::NodeAddress;
 use super::values;
+use crate::record::finding::{Finding, LoadCheck};
 
 /// The pause between two rounds of final views.
 const FINAL_INTERVAL: Duration = Duration::from_millis(125);
@@ -79,7 +80,9 @@ impl Watcher {
         loop {
             self.publications().await;
             let views = self.views(true).await;
-            let doubles: Vec<String> = self.nodes.iter().zip(&views).filter_map(twice).collect();
+            let responses = self.nodes.iter().zip(&views);
+            let findings = responses.filter_map(|(node, view)| Self::check_members(&node.name, view.as_ref()?));
+            let doubles = findings.map(|finding| finding.message).collect();
             if self.is_settled(&views) {
                 return (Some(begun.elapsed()), doubles);
             }
@@ -88,6 +91,13 @@ impl Watcher {
             }
             sleep(FINAL_INTERVAL).await;
         }
+    }
+
+    /// Checks that a node's view lists no member twice.
+    pub(crate) fn check_members(node: &str, view: &[Member]) -> Option<Finding> {
+        let mut seen = BTreeSet::new();
+        let double = view.iter().find(|member| !seen.insert(&member.node))?;
+        Some(Finding::of(LoadCheck::UniqueMembers, format!("the view of {node} lists {} twice", double.node)))
     }
 
     /// Compares the views as the history records them, because those are what invariant G1 compares.
@@ -109,13 +119,6 @@ fn versions(view: &[Member]) -> Versions {
         versions.map(|(key, version)| ((member.node.clone(), key.clone()), version))
     });
     facts.collect()
-}
-
-/// Describes a view that lists a node twice.
-fn twice((node, view): (&NodeAddress, &Option<Vec<Member>>)) -> Option<String> {
-    let mut seen = BTreeSet::new();
-    let double = view.iter().flatten().find(|member| !seen.insert(&member.node))?;
-    Some(format!("the view of {} lists {} twice", node.name, double.node))
 }
 
 #[cfg(test)]
@@ -173,13 +176,5 @@ mod tests {
         assert!(!is_settled("role", ["candidate", "follower"]));
         assert!(!is_settled("build", ["0.3.0", "0.4.0"]));
         assert!(is_settled("load", ["1", "2"]), "the history does not record this entry");
-    }
-
-    #[test]
-    fn a_node_that_is_listed_twice_is_reported() {
-        let place = NodeAddress { name: "n2".into(), address: String::new() };
-        let duplicate = Some(vec![member("n1", &[]), member("n3", &[]), member("n1", &[])]);
-        assert_eq!(twice((&place, &duplicate)).unwrap(), "the view of n2 lists n1 twice");
-        assert_eq!(twice((&place, &Some(vec![member("n1", &[])]))), None);
     }
 }

@@ -6,11 +6,12 @@ use tokio::time::timeout;
 use super::{Nemesis, STEP_TIMEOUT_UNDER_FAULTS, edn};
 use crate::cluster::Cluster;
 use crate::record::coverage::{Coverage, TRANSFER};
+use crate::record::finding::NodeFailure;
 
 #[derive(Debug)]
 pub(super) struct Transfers {
     coverage: Coverage,
-    violations: Vec<String>,
+    violations: Vec<NodeFailure>,
 }
 
 impl Nemesis {
@@ -20,7 +21,7 @@ impl Nemesis {
     }
 
     /// The wrong responses to transfers.
-    pub fn violations(&self) -> &[String] {
+    pub fn violations(&self) -> &[NodeFailure] {
         self.transfers.as_ref().map_or(&[], |transfers| &transfers.violations)
     }
 

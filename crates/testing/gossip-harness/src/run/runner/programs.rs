@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use futures::TryFutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -72,11 +71,10 @@ impl Programs {
 
         let load_ended = watch::Sender::new(false);
         let mut task = JoinSet::new();
-        let to_findings = |panics: Vec<String>| panics.into_iter().map(Finding::other).collect();
         match spec.workload {
-            Kind::Lock => task.spawn(lock::run(settings, load_ended.subscribe()).map_ok(to_findings)),
+            Kind::Lock => task.spawn(lock::run(settings, load_ended.subscribe())),
             Kind::Rebalance => task.spawn(pool::run(settings, load_ended.subscribe())),
-            _ => task.spawn(job::run(settings, load_ended.subscribe()).map_ok(to_findings)),
+            _ => task.spawn(job::run(settings, load_ended.subscribe())),
         };
 
         let mut partitions = JoinSet::new();

@@ -374,9 +374,10 @@ pub(super) mod tests {
         let mut store = Store::begin(&run, &folder, &Recorder::start(), UNIX_EPOCH);
 
         let mut diagnostics = Diagnostics::default();
-        for finding in
-            [Finding::of(LoadCheck::WorkStops, "work outlived its lease".into()), Finding::other("S4: text".into())]
-        {
+        for finding in [
+            Finding::of(LoadCheck::WorkStops, "work outlived its lease".into()),
+            Finding::of(LoadCheck::WatchOrder, "S4: text".into()),
+        ] {
             finding.report(&mut store.conditions.checkers, &mut diagnostics);
         }
         store.end(&run, &diagnostics, Times::new(1.0, UNIX_EPOCH));

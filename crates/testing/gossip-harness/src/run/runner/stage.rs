@@ -1,5 +1,8 @@
 //! The phases of a run, after the cluster has started.
 
+#[cfg(test)]
+mod table;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,7 +26,7 @@ use crate::load::side_load::{self, SideLoad, restore};
 use crate::load::workload::{Caller, Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
 use crate::record::coverage::Coverage;
 use crate::record::events::{Event, Events};
-use crate::record::finding::Finding;
+use crate::record::finding::{Finding, NodeCheck, NodeFailure};
 use crate::record::recorder::Recorder;
 use crate::run::nemesis::Nemesis;
 use crate::run::progress::Progress;
@@ -49,7 +52,7 @@ pub(super) struct Stage<'a> {
     pub(super) recorder: Recorder,
     pub(super) diagnostics: Diagnostics,
     /// Missed deadlines with their times. They count as service failures, unless the machine was starved of CPU.
-    pub(super) missed_deadlines: Vec<(i64, String)>,
+    pub(super) missed_deadlines: Vec<(i64, NodeFailure)>,
     pub(super) steps: Option<Steps>,
     /// The schedule with the nodes that were really hit.
     pub(super) executed: Schedule,
@@ -215,7 +218,7 @@ impl<'a> Stage<'a> {
             () = self.progress.follow(begun, limit, || self.recorder.counts()) => {}
         }
 
-        self.diagnostics.system.extend_from_slice(nemesis.violations());
+        self.diagnostics.system.extend(nemesis.violations().iter().map(|violation| violation.message.clone()));
         self.steps = Some(nemesis.steps());
         self.executed = nemesis.executed().clone();
         begun.elapsed().as_secs_f64()
@@ -228,25 +231,33 @@ impl<'a> Stage<'a> {
         if let Some(programs) = &mut loads.programs {
             programs.end_partitions().await;
         }
-        let mut remaining_fault = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
+        let remaining_fault = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
 
         // If every node has died, none will respond.
         let are_gone = !(0..self.run.spec.nodes).any(|node| self.cluster.is_running(node));
-        let mut timeout = if are_gone { Duration::ZERO } else { LIVENESS };
+        let timeout = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &remaining_fault {
             self.diagnostics.harness.push(format!("failed to heal the faults: {why}"));
-        } else if let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await {
-            let problem = format!("after healing the faults: {error:#}");
-            self.progress.print(&problem);
-            if error.is::<NodeEnded>() {
-                // The run has failed, and the node will not return.
-                timeout = timeout.min(AFTER_A_CRASH);
-            }
-            self.missed_deadlines.push((self.recorder.now(), problem));
-            // Liveness is not required if the machine has run out of resources.
-            remaining_fault = self.cluster.resource_shortage();
+            return Recovery { remaining_fault, timeout };
         }
-        Recovery { remaining_fault, timeout }
+        self.await_recovery(nemesis, timeout).await
+    }
+
+    async fn await_recovery(&mut self, nemesis: &Nemesis, mut timeout: Duration) -> Recovery {
+        let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await else {
+            return Recovery { remaining_fault: None, timeout };
+        };
+
+        let problem = format!("after healing the faults: {error:#}");
+        self.progress.print(&problem);
+        if error.is::<NodeEnded>() {
+            // The run has failed, and the node will not return.
+            timeout = timeout.min(AFTER_A_CRASH);
+        }
+        self.missed_deadlines.push((self.recorder.now(), NodeFailure::of(NodeCheck::Recovers, problem)));
+
+        // Liveness is not required if the machine has run out of resources.
+        Recovery { remaining_fault: self.cluster.resource_shortage(), timeout }
     }
 
     /// Waits until the history has the events that a pass requires.
@@ -288,7 +299,7 @@ impl<'a> Stage<'a> {
         if let Some(scanning) = loads.workload.scanning(&mut self.diagnostics).await {
             self.progress.print("finishing the last scan and reading all reports");
             let (panics, problem) = scanning.settle(LIVENESS).await;
-            self.diagnostics.system.extend(panics);
+            self.report(panics);
             self.diagnostics.harness.extend(problem);
         }
     }
@@ -354,21 +365,23 @@ impl<'a> Stage<'a> {
                 self.events.add(Event::BackupRestored);
                 self.report(violations);
             }
-            Err(error) => {
-                let problem = format!("restoring a backup: {error:#}");
-                match error.downcast_ref::<NodeEnded>() {
-                    Some(ended) => {
-                        add_node_failures(&mut self.diagnostics, vec![problem], ended.resource_shortage.clone())
-                    }
-                    None if error.is::<NotServing>() => self.missed_deadlines.push((self.recorder.now(), problem)),
-                    None => add_node_failures(
-                        &mut self.diagnostics,
-                        vec![problem],
-                        self.cluster.machine.resource_shortage(false),
-                    ),
-                }
-            }
+            Err(error) => self.report_restore_error(&error),
         }
+    }
+
+    fn report_restore_error(&mut self, error: &anyhow::Error) {
+        let problem = format!("restoring a backup: {error:#}");
+        if error.is::<NotServing>() {
+            self.missed_deadlines.push((self.recorder.now(), NodeFailure::of(NodeCheck::RestoreServes, problem)));
+            return;
+        }
+
+        let resource_shortage = match error.downcast_ref::<NodeEnded>() {
+            Some(ended) => ended.resource_shortage.clone(),
+            None => self.cluster.machine.resource_shortage(false),
+        };
+        let failure = NodeFailure::of(NodeCheck::Restores, problem);
+        add_node_failures(&mut self.diagnostics, vec![failure], resource_shortage);
     }
 
     /// Starts the flood, if the run has one. Its quota is full before the first fault.

@@ -9,8 +9,7 @@ use gossip_check::judge::Checker;
 use gossip_check::table::Table;
 use gossip_client::{Agreement, Consistency, ShardSpec};
 use gossip_programs::{Port, TEST_TIMEOUT, until};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use strum::VariantArray;
 use tokio::time::{sleep, timeout};
 
@@ -22,9 +21,6 @@ use crate::record::result::Check;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(300);
-
-/// Notes the pid and the address of a starting node.
-const NOTES_NODE: &str = r#"if [ "$3" = --listen ]; then echo $$ >"$0.pid"; printf %s "$4" >"$0.address"; fi"#;
 
 /// A check, and the checks that have failed in its control and with its defect.
 type Row = (Check, [Vec<Check>; 2]);
@@ -38,7 +34,7 @@ fn failed(checkers: impl IntoIterator<Item = Checker>) -> Vec<Check> {
 async fn run_with(interfere: impl AsyncFnOnce(&Path)) -> Outcome {
     let store = tempfile::tempdir().unwrap();
     let store = store.path();
-    let worker = Some(fixtures::wrapper(store, NOTES_NODE));
+    let worker = Some(fixtures::wrapper(store, ""));
     let run = Run::new(Spec { worker, time_limit: LONG.as_secs(), ..results::tests::run(store).spec });
 
     let (stop, stopped) = watch::channel(false);
@@ -82,8 +78,7 @@ async fn kill_node(store: &Path) {
     while !fs::read_to_string(&history).unwrap_or_default().contains(":f :checkpoint") {
         sleep(POLL_INTERVAL).await;
     }
-    let pid = fs::read_to_string(store.join("wrapper.pid")).unwrap();
-    kill(Pid::from_raw(pid.trim().parse().unwrap()), Signal::SIGKILL).unwrap();
+    fixtures::signal(store, Signal::SIGKILL);
 }
 
 async fn rows_of_whole_runs() -> Vec<Row> {

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use gossip_client::{Amounts, Consistency, Cursor, Reason};
 use tokio::time::sleep;
 
 use super::{GROWING_TENANT, HELD, HELD_SHARDS, LEASE, QUOTA, RETRY_DELAY, Tenant, shards};
+use crate::record::finding::{Finding, LoadAllowance, LoadCheck};
 
 /// The first cluster level at which tenants have ceilings.
 const LEVEL: u32 = 4;
 /// The tenant's ceiling, according to the contract.
 const CEILING: u64 = QUOTA + (512 << 10);
-/// More than one grant adds.
-const GRANT_BYTES: u64 = 13_000;
 /// The longest time for one shard, which the end of the load may have to wait for.
 const LONGEST_WORK: Duration = Duration::from_secs(5);
 
@@ -37,14 +36,19 @@ impl Tenant {
         tenant.until_decided(|op| client.set_quotas(op, Some(GROWING_TENANT), quota(), None)).await?;
         tenant.create(HELD).await?;
         tenant.until_decided(|op| client.register_shards(op, HELD, shards(HELD_SHARDS), true)).await?;
-        if let Err(error) = tenant.grow().await {
-            self.violations.add_other(format!("on the way to a ceiling: {error:#}"));
-        }
+        tenant.check_growth().await;
         Ok(Some(tenant))
     }
 
+    pub(super) async fn check_growth(&self) {
+        let rejected = |error| Some(Finding::of(LoadCheck::GrowthAllowed, format!("{error:#}")));
+        if let Some(Finding { check, message }) = self.grow().await.unwrap_or_else(rejected) {
+            self.violations.add(check, format!("on the way to a ceiling: {message}"));
+        }
+    }
+
     /// Begins as many shards as possible, and releases them unfinished.
-    async fn grow(&self) -> Result<()> {
+    async fn grow(&self) -> Result<Option<Finding>> {
         let client = &self.client;
         let mut leases = Vec::new();
         for _ in 0..HELD_SHARDS {
@@ -53,15 +57,20 @@ impl Tenant {
                 granted => leases.push(granted?.lease),
             }
         }
-        let used = self.used().await?;
-        ensure!((CEILING..CEILING + GRANT_BYTES).contains(&used), "growth ended at {used} bytes instead of {CEILING}");
+        if let Some(violation) = check_size(self.used().await?) {
+            return Ok(Some(violation));
+        }
+
         let first = leases.first().context("no shard was granted")?;
         let large = self.until_decided(|op| client.checkpoint(op, HELD, first, Cursor::at([0; 2_000]))).await;
-        ensure!(large.is_err_and(|error| error.kind() == Reason::LimitExceeded), "a large cursor was not refused");
+        if let Some(violation) = check_large_cursor(large.err().map(|error| error.kind())) {
+            return Ok(Some(violation));
+        }
+
         for lease in &leases {
             self.until_decided(|op| client.release(op, HELD, lease)).await?;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Finishes the run, spread over `duration`. Once the load `is_over`, it does the rest at once.
@@ -79,7 +88,19 @@ impl Tenant {
             self.until_decided(|op| client.complete_run(op, HELD)).await
         };
         if let Err(error) = steps.await {
-            self.violations.add_other(format!("an accepted run could not finish at its ceiling: {error}"));
+            let message = format!("an accepted run could not finish at its ceiling: {error}");
+            self.violations.add(LoadCheck::FinishesAtCeiling, message);
         }
     }
+}
+
+pub(super) fn check_size(used: u64) -> Option<Finding> {
+    let allowed = CEILING..CEILING + u64::from(LoadAllowance::GrantBytes.amount());
+    let message = format!("growth ended at {used} bytes instead of {CEILING}");
+    (!allowed.contains(&used)).then(|| Finding::of(LoadCheck::GrowthStops, message))
+}
+
+pub(super) fn check_large_cursor(rejection: Option<Reason>) -> Option<Finding> {
+    let is_refused = rejection == Some(Reason::LimitExceeded);
+    (!is_refused).then(|| Finding::of(LoadCheck::CursorAtCeiling, "a large cursor was not refused".into()))
 }
