@@ -269,9 +269,8 @@ impl Settings {
 
         let is_weekly = purpose == Purpose::Weekly;
         let simulation_seconds = match purpose {
-            Purpose::Nightly => 450,
-            Purpose::Weekly => 3600,
-            Purpose::Signoff => 240,
+            Purpose::Nightly | Purpose::Signoff => 240,
+            Purpose::Weekly => 1600,
         };
         let long_limit = number("NIGHTLY_LONG_LIMIT", if is_weekly { 120 } else { 300 })?;
         let no_long_runs = std::env::var_os("NIGHTLY_LONG_LIMIT").is_some_and(|value| value.is_empty());

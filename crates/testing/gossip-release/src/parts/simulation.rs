@@ -57,7 +57,9 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
 fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     const LOG: &str = "sim-client.log";
     let seed = plan::seed_for(&record.settings.master_seed, ["simulation", plan::CLIENT_SIMULATION]).to_string();
-    let options = ["--seed", &seed, "--seconds", &sweep_seconds(record.settings).to_string()];
+    // It runs the code that is shipped, so it gets two thirds of the time.
+    let seconds = record.settings.simulation_seconds.saturating_mul(2).to_string();
+    let options = ["--seed", &seed, "--seconds", &seconds];
 
     let started = Instant::now();
     let mut command = process::command("tools/sim-client");

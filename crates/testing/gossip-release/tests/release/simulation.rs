@@ -111,7 +111,7 @@ fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
         checkout.script("target/client-sim/release/gossip-client-sim", &format!("exit {code}"));
         checkout.expect(code, "tools/nightly simulation");
         checkout
-            .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 150'"));
+            .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 480'"));
         checkout.expect(code, "out/gossip-client-sim");
         assert_line(&checkout.expect(0, "grep -m 1 ^- out/summary.md"), &format!("- {verdict}: *"));
     }
