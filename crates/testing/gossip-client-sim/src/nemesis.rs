@@ -4,6 +4,9 @@ mod disks;
 pub(crate) mod links;
 pub(crate) mod members;
 mod points;
+mod strikes;
+
+use std::collections::BTreeSet;
 
 use gossip_check::faults::{Effect, Fault, starts};
 use gossip_check::history::Value;
@@ -15,11 +18,12 @@ use crate::scenario::{Extra, START, Scenario};
 use crate::world::findings::{Finding, count};
 use crate::world::hosts::{Host, WORKERS};
 use crate::world::network::LINK_FAULTS;
-use crate::world::nodes::{self, FIRST_PORT, Node};
+use crate::world::nodes::{self, FIRST_PORT, HUNG_SYNC, Node};
 use crate::world::random::chance;
+use crate::world::rare;
 use crate::world::rules::{Excuse, Rule};
 use crate::world::stress::{self, Stress};
-use crate::world::time::{Millis, NO_SKEW, NodeClock, TICK, is_paused, now, sleep, sleep_until, wait_for};
+use crate::world::time::{Millis, NO_SKEW, NodeClock, TICK, is_paused, now, sleep, wait_for};
 use crate::world::timeline::Incident;
 
 /// How long a step waits for the cluster. Waiting delays the steps that end other faults.
@@ -36,6 +40,8 @@ pub(crate) struct Nemesis<'a> {
     last_leader: Option<usize>,
     partition_start: Millis,
     points: points::Points,
+    /// The rare events that have had their chance of a strike.
+    seen_events: BTreeSet<&'static str>,
 }
 
 fn names(nodes: &[usize]) -> Value {
@@ -61,6 +67,7 @@ impl<'a> Nemesis<'a> {
             last_leader: None,
             partition_start: 0,
             points: points::Points::new(scenario),
+            seen_events: BTreeSet::new(),
         }
     }
 
@@ -72,7 +79,7 @@ impl<'a> Nemesis<'a> {
         let mut delays = Vec::new();
         for (step, beginning) in schedule.steps.iter().zip(schedule.beginnings()) {
             let planned = START + step.at_ms;
-            sleep_until(planned + beginning.map_or(0, |index| delays[index])).await;
+            self.strike_until(planned + beginning.map_or(0, |index| delays[index])).await;
             self.step(step.action.clone()).await;
             delays.push(now() - planned);
         }
@@ -153,6 +160,10 @@ impl<'a> Nemesis<'a> {
             }
             Action::Start => return Ok(self.start(None)),
             Action::StartFollowers => return Ok(self.start(self.last_leader)),
+            Action::SlowSync(slow, _) | Action::SlowDisk(slow, _) if Stress::HungDisks.is_on() && chance(60) => {
+                Stress::HungDisks.count(1);
+                return Ok(delay_syncs(*slow, HUNG_SYNC));
+            }
             Action::SlowSync(slow, delay) | Action::SlowDisk(slow, delay) => return Ok(delay_syncs(*slow, *delay)),
             Action::ResetSync | Action::ResetDisk => drop(delay_syncs(SlowNodes::All, 0)),
             Action::Pause(targets) => return Ok(set_paused(&running(targets)?, true)),
@@ -178,6 +189,10 @@ impl<'a> Nemesis<'a> {
         if chance(25) && !hit.iter().any(|node| is_paused(*node)) {
             self.begin(Fault::Kill, hit);
             terminate(hit).await;
+        } else if Stress::FullDisks.is_on() && chance(60) {
+            Stress::FullDisks.count(1);
+            self.begin(Fault::Kill, hit);
+            disks::fill(hit).await;
         } else if Stress::KillsInWrites.is_on() {
             Stress::KillsInWrites.count(1);
             self.begin(Fault::Kill, hit);
@@ -248,7 +263,11 @@ async fn request_transfer(client: Client) {
     tokio::select! {
         biased;
         () = record_until_arrival => {}
-        _ = client.transfer_leader(None) => {}
+        outcome = client.transfer_leader(None) => {
+            if outcome.is_err() {
+                rare::record(rare::FAILED_REQUEST, leader);
+            }
+        }
     }
 }
 

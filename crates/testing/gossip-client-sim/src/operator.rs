@@ -42,14 +42,15 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     let client = connect_workers(&shared)?;
     sleep_until(START / 2).await;
     stress::enable(&shared.scenario.stresses);
-    sleep_until(START).await;
+    // It must record each node's address before a fault can change that.
     let watcher = tokio::spawn(watcher(&shared)?.run(shared.over.subscribe()));
+    sleep_until(START).await;
     let contract = (shared.scenario.extra == Extra::Contract).then(|| start_contract(&shared)).transpose()?;
     let load = start_load(&shared, &client);
 
     let mut nemesis = Nemesis::new(&shared.scenario, &shared.recorder, &client);
     nemesis.run().await;
-    sleep_until(shared.scenario.end).await;
+    nemesis.strike_until(shared.scenario.end).await;
     nemesis.end_faults();
     let recovery = await_recovery(&shared, &client).await;
 

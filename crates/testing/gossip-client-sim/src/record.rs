@@ -3,17 +3,17 @@
 use std::fmt::Debug;
 
 use gossip_check::service::{Answer, Request};
-use gossip_client::{Error, LeaseRef, LogPlace, Lost};
+use gossip_client::{Error, LeaseRef, LogPlace, Lost, ShardInfo};
+use gossip_core::coordination::OpId;
 use gossip_proto::errors::ErrorDetail;
 
 use crate::world::hosts::Host;
+pub(crate) use crate::world::log::RECORDED_TENANT;
 use crate::world::time::Millis;
 
 /// The time limit of a call, including its retries.
 pub(crate) const DEADLINE: Millis = 5_000;
 
-/// The tenant whose calls are in the history.
-pub(crate) const RECORDED_TENANT: &str = "default";
 /// The tenant that exhausts the memory for requests.
 pub(crate) const FLOODING_TENANT: &str = "flood";
 
@@ -30,7 +30,8 @@ pub(crate) struct Record {
     pub(crate) lock_calls: Vec<LockCall>,
     pub(crate) stub_writes: Vec<StubWrite>,
     pub(crate) stub_watches: Vec<StubWatch>,
-    pub(crate) stub_reads: Vec<StubRead>,
+    pub(crate) overloads: Vec<Overload>,
+    pub(crate) reads: Vec<Read>,
     pub(crate) slow_streams: Vec<SlowStream>,
 }
 
@@ -55,13 +56,13 @@ macro_rules! events {
 }
 
 events!(Host::Worker, worker: Call, Hold, Watch, LockCall);
-events!(Host::Node, node: StubWrite, StubWatch, StubRead, SlowStream);
+events!(Host::Node, node: StubWrite, StubWatch, Overload, SlowStream);
 
 /// A mutation, with all the attempts that the client makes for it.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) worker: usize,
-    pub(crate) op_id: u128,
+    pub(crate) op_id: OpId,
     pub(crate) request: Request,
     pub(crate) wait: Millis,
     pub(crate) from: Millis,
@@ -129,7 +130,7 @@ pub(crate) struct LockCall {
 #[derive(Clone, Debug)]
 pub(crate) struct StubWrite {
     pub(crate) node: usize,
-    pub(crate) op_id: u128,
+    pub(crate) op_id: OpId,
     pub(crate) from: Millis,
     pub(crate) end: Option<(Millis, Result<(), ErrorDetail>)>,
 }
@@ -143,14 +144,63 @@ pub(crate) struct StubWatch {
     pub(crate) to: Option<Millis>,
 }
 
-/// A linearizable read of a plain gRPC stub, which one node has served.
+/// A node has rejected a request of the flooding tenant, for lack of memory.
 #[derive(Clone, Debug)]
-pub(crate) struct StubRead {
+pub(crate) struct Overload {
     pub(crate) node: usize,
     pub(crate) from: Millis,
-    /// The newest entry that any node had applied before, and the newest one that the response includes.
-    pub(crate) newest: u64,
-    pub(crate) seen: u64,
+    pub(crate) retry_after: Millis,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadKind {
+    Backup,
+    Run,
+    Load,
+    Runs,
+    Shard,
+    Shards,
+    Summaries,
+    Locks,
+    Quota,
+    Tenants,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Read {
+    pub(crate) host: Host,
+    /// `None` if the client chooses the nodes.
+    pub(crate) node: Option<usize>,
+    pub(crate) kind: ReadKind,
+    /// The run of the recorded tenant that it asks about.
+    pub(crate) run: String,
+    pub(crate) from: Millis,
+    pub(crate) to: Millis,
+    /// The entry that the response must include. For a linearizable read, that is the newest one that any node had applied.
+    pub(crate) required: u64,
+    pub(crate) outcome: Result<Observed, String>,
+}
+
+impl Event for Read {
+    fn start(&self) -> Millis {
+        self.from
+    }
+
+    fn host(&self) -> Host {
+        self.node.map_or(self.host, Host::Node)
+    }
+}
+
+/// The parts of a read's response that are checked.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observed {
+    /// The newest entry that it includes.
+    pub(crate) applied: u64,
+    /// The index of the run's last change, which is 0 before its creation.
+    pub(crate) changed_at: Option<u64>,
+    pub(crate) shard: Option<ShardInfo>,
+    /// Why a backup cannot be decoded.
+    pub(crate) corruption: Option<String>,
 }
 
 /// A stream that its client has read late, and that ended without an error.
@@ -167,6 +217,4 @@ pub(crate) enum Content {
     Watch { changes: Vec<u64>, has_end: bool, node_may_have_stopped: bool },
     /// The number of requests, and the ids of the responses.
     Pipeline { requests: u64, responses: Vec<u64> },
-    /// The newest entry that any node had applied before, and the newest one in the backup.
-    Backup { newest: u64, index: Result<u64, String> },
 }

@@ -8,6 +8,7 @@ use anyhow::Result;
 use gossip_check::history;
 use gossip_check::judge::{Doubt, Validity};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
+use gossip_harness::contract::TENANTS;
 use gossip_harness::result::{self, RunResult};
 use gossip_harness::schedule::node_name;
 use gossip_harness::store::Folder;
@@ -75,13 +76,13 @@ fn describe(finding: &Finding) -> String {
     format!("{}: {:.LONGEST_LINE$} [{:?}]", finding.id.name(), finding.to_string(), finding.rule)
 }
 
-/// Every fault, log line, log entry, call, guard, watch and violation, in the order of their start.
+/// Every fault, log line, log entry, call, read, guard, watch and violation, in the order of their start.
 pub(crate) fn trace(outcome: &Outcome) -> String {
     fn events(items: &[impl Event]) -> impl Iterator<Item = (Millis, String)> {
         items.iter().map(|item| (item.start(), format!("{item:?}")))
     }
     let Outcome { description, evidence, traffic, .. } = outcome;
-    let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches, stub_reads, slow_streams } =
+    let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches, overloads, reads, slow_streams } =
         &evidence.record;
     let mut lines = vec![(0, description.clone())];
     for step in outcome.history.iter().filter(|op| !op.is_client()) {
@@ -91,12 +92,17 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
     lines.extend(outcome.logs.iter().map(|line| (line.at, format!("{} {}", line.host.name(), line.text))));
     lines.extend(evidence.log.entries.iter().map(|(index, entry)| (entry.at, format!("{index}: {entry:?}"))));
     lines.extend(events(calls));
+    // Nodes also receive the calls that guards, locks and pools make by themselves.
+    let attempts =
+        evidence.log.attempts.values().filter(|attempts| !attempts.command.tenant.as_str().starts_with(TENANTS));
+    lines.extend(attempts.map(|attempts| (attempts.received[0], format!("{attempts:?}"))));
     lines.extend(events(holds));
     lines.extend(events(watches));
     lines.extend(events(lock_calls));
     lines.extend(events(stub_writes));
     lines.extend(events(stub_watches));
-    lines.extend(events(stub_reads));
+    lines.extend(events(overloads));
+    lines.extend(events(reads));
     lines.extend(events(slow_streams));
     lines.extend(outcome.findings.iter().map(|finding| (finding.time, format!("VIOLATION {}", describe(finding)))));
     lines.push((evidence.end, format!("the hash of all packets is {traffic:016x}")));

@@ -11,6 +11,7 @@ use gossip_worker::config::{Cli, Settings};
 use crate::inputs::Inputs;
 use crate::world::hosts::WORKERS;
 use crate::world::nodes::{self, FIRST_PORT};
+use crate::world::recovery::DATA;
 use crate::world::stress::{self, Stress};
 use crate::world::time::Millis;
 
@@ -29,9 +30,6 @@ pub(crate) const SMALL_BUDGET: u32 = 256 << 10;
 const MACHINES: usize = 7;
 /// The longest time that one cluster of such a seed usually has load.
 const LIFETIME: Millis = 40_000;
-
-/// No real folder can have this path, so code that bypasses the simulated disk fails.
-pub(crate) const DATA: &str = "/dev/null/data";
 
 /// The part of a seed that runs beside the workers. These exclude each other, because the contract load's model knows
 /// neither addresses that change nor the limits of a machine.
@@ -79,7 +77,7 @@ pub(crate) struct Scenario {
     pub(crate) extra: Extra,
     /// Whether the nodes forward writes without a header.
     pub(crate) forwards: bool,
-    snapshot_entries: u64,
+    pub(crate) snapshot_entries: u64,
     pub(crate) mutant: Option<String>,
 }
 
@@ -108,7 +106,7 @@ impl Scenario {
     fn with_fixed_members(seed: u64, inputs: &Inputs) -> Self {
         use Extra::{Contract, Floods, LowDisk, Moves, Pool};
         let mut random = Stream::new(seed, "scenario");
-        let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 3, 3, 3, 3, 3, 5]));
+        let nodes = inputs.nodes.unwrap_or(*random.pick(&[3, 3, 5]));
         let extra = *random.pick(&[Contract, Contract, Pool, Moves, LowDisk, Floods]);
         let planned_length = *random.pick(&PLANNED_LENGTHS);
 

@@ -25,6 +25,7 @@ fn calm(machines: usize, extra: Extra) -> Scenario {
     scenario.extra = extra;
     scenario.stresses.clear();
     scenario.experiment = None;
+    scenario.snapshot_entries = 30;
     scenario.end = START + shape.time_limit_ms;
     scenario
 }

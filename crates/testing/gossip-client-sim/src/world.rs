@@ -9,6 +9,8 @@ pub(crate) mod log;
 pub(crate) mod network;
 pub(crate) mod nodes;
 pub(crate) mod random;
+pub(crate) mod rare;
+pub(crate) mod recovery;
 pub(crate) mod rules;
 pub(crate) mod sockets;
 pub(crate) mod stress;

@@ -51,9 +51,10 @@ fn a_seed_repeats_exactly_even_with_more_logging() {
         let first = folder.run(0, &format!("replay --seed {seed}"));
         let second = folder.run(0, &format!("replay --seed {seed} --debug"));
         assert!(second.contains("sends MsgAppend") && second.contains("synced"));
-        let repeated = || second.lines().filter(|line| !line.contains(" DEBUG "));
-        let difference = first.lines().zip(repeated()).find(|(a, b)| a != b);
-        assert!(first.lines().eq(repeated()), "seed {seed}: {difference:#?}");
+        let [original, repeated] =
+            [&first, &second].map(|trace| trace.lines().filter(|line| !line.contains(" DEBUG ")));
+        let difference = original.clone().zip(repeated.clone()).find(|(a, b)| a != b);
+        assert!(original.eq(repeated), "seed {seed}: {difference:#?}");
 
         let hash = first.lines().find(|line| line.contains("the hash of all packets")).expect("a hash");
         assert_ne!(hash, previous_hash, "the seed has no effect");

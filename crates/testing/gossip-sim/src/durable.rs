@@ -6,7 +6,7 @@ use gossip_core::consensus::{Persist, Recovered};
 use raft::eraftpb::{HardState, Message, MessageType};
 
 /// The part of a node's Raft state that would survive a power loss.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durable {
     // Not a `HardState`: printing one creates hash tables, which would change the order of a seed's later ones.
     term: u64,
@@ -24,6 +24,11 @@ impl Durable {
 
     pub fn has_entries(&self) -> bool {
         self.last_index > 0
+    }
+
+    /// Whether this write replaces entries.
+    pub fn is_overwritten_by(&self, write: &Persist) -> bool {
+        write.entries.first().is_some_and(|entry| entry.index <= self.last_index)
     }
 
     /// Adds a write that has been synced.

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::{self, Op as Line, OpType, Process, Value};
 use gossip_check::service::Request;
-use gossip_core::coordination::{Answer, Command, Op};
+use gossip_core::coordination::{Answer, Command, Op, OpId};
+use gossip_harness::workload::values;
 use gossip_sim::convert;
 
 use super::evidence::Evidence;
 use super::outages::Conditions;
-use crate::record::{Call, CallEnd, Hold, RECORDED_TENANT};
+use crate::record::{Call, CallEnd, Hold, Observed, RECORDED_TENANT, Read};
 use crate::world::findings::{Checked, Finding};
 use crate::world::hosts::Host;
 use crate::world::log::Attempts;
@@ -28,7 +29,7 @@ struct Builder {
     lines: Vec<Line>,
     process: i64,
     /// The effects that no response reported, by op id.
-    unheard: BTreeMap<u128, Vec<Value>>,
+    unheard: BTreeMap<OpId, Vec<Value>>,
 }
 
 /// Adds the workers' calls to `lines`.
@@ -40,12 +41,13 @@ pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
     for (index, entry) in log.entries.iter().filter(|(index, entry)| entry.took_effect && !heard.contains(index)) {
         let shard = if let Ok(Answer::Granted(grant)) = &entry.outcome { Some(grant.shard.as_str()) } else { None };
         let effect = Value::map([("index", number(*index)), ("clock", number(entry.stamp.0))]).with("shard", shard);
-        builder.unheard.entry(entry.command.op_id.0).or_default().push(effect);
+        builder.unheard.entry(entry.command.op_id).or_default().push(effect);
     }
     record.calls.iter().for_each(|call| builder.add_call(call));
     for Attempts { command, received, .. } in unrecorded(evidence) {
-        builder.invoke(received[0], command.op_id.0, &convert::request(command), 0);
+        builder.invoke(received[0], command.op_id, &convert::request(command), 0);
     }
+    record.reads.iter().for_each(|read| builder.add_read(read));
     let of_guards = record.holds.iter().filter(|hold| hold.lease.worker.ends_with("-guard"));
     of_guards.for_each(|hold| builder.add_section(hold));
     builder.lines.sort_by_key(|line| line.time);
@@ -62,9 +64,9 @@ pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
 
 /// The requests of the recorded tenant that belong to no call of a worker.
 fn unrecorded(Evidence { record, log, .. }: &Evidence) -> impl Iterator<Item = &Attempts> {
-    let recorded: BTreeSet<u128> = record.calls.iter().map(|call| call.op_id).collect();
+    let recorded: BTreeSet<OpId> = record.calls.iter().map(|call| call.op_id).collect();
     let of_tenant = log.attempts.values().filter(|attempts| attempts.command.tenant.as_str() == RECORDED_TENANT);
-    of_tenant.filter(move |attempts| !recorded.contains(&attempts.command.op_id.0))
+    of_tenant.filter(move |attempts| !recorded.contains(&attempts.command.op_id))
 }
 
 /// Only a guard may send a request under an op id of its own.
@@ -97,7 +99,7 @@ impl Builder {
         Line::new(Process::Client(self.process), typ, f, value, nanos(at))
     }
 
-    fn invoke(&mut self, at: Millis, op_id: u128, request: &Request, wait: Millis) {
+    fn invoke(&mut self, at: Millis, op_id: OpId, request: &Request, wait: Millis) {
         self.process += 1;
         let mut line = self.line(OpType::Invoke, request.mutation.name(), request.to_value(), at);
         line.ext.set("unheard", Value::Vec(self.unheard.remove(&op_id).unwrap_or_default()));
@@ -128,6 +130,18 @@ impl Builder {
             line.ext.set("log", Value::map(fields.map(|(name, value)| (name, number(value)))));
         }
         self.lines.push(line);
+    }
+
+    /// The checks of reads know which entry a response must include. So the history checker only compares its content.
+    fn add_read(&mut self, read: &Read) {
+        let Ok(Observed { applied, shard: Some(shard), .. }) = &read.outcome else { return };
+        self.process += 1;
+        let sent = Value::map([("run", &read.run[..]), ("shard", &shard.shard[..])]).with("stale", true);
+        let record = values::record(shard).with("run", &read.run[..]).with("stale", true);
+
+        let mut response = self.line(OpType::Ok, "read-shard", record.with("applied", number(*applied)), read.to);
+        response.ext.set("log", Value::map([("index", number(*applied))]));
+        self.lines.extend([self.line(OpType::Invoke, "read-shard", sent, read.from), response]);
     }
 
     fn add_section(&mut self, hold: &Hold) {

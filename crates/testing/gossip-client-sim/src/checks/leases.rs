@@ -80,7 +80,7 @@ fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, end, .. }: &Evid
         HoldEnd::GivenUp if released_by <= *end && outages.is_clear_before(released_by, write_bound()) => {
             let is_released = writes().any(|entry| matches!(entry.command.op, Op::Release { .. }));
             ensure(is_released, Rule::GuardKeepsLease, || "it did not release its lease".into())?;
-            let is_renewed = renewals().any(|entry| log.attempts[&entry.command.op_id.0].received[0] > released_by);
+            let is_renewed = renewals().any(|entry| log.attempts[&entry.command.op_id].received[0] > released_by);
             ensure(!is_renewed, Rule::GuardKeepsRenewing, || "it renews a lease that was given up".into())
         }
         HoldEnd::GivenUp | HoldEnd::Completed | HoldEnd::LeftToExpire(_) => Ok(()),

@@ -1,20 +1,20 @@
-//! Checks the writes, reads and streams of plain gRPC stubs.
+//! Checks the writes and watches of plain gRPC stubs.
 
 use std::collections::BTreeMap;
 
 use gossip_check::bounds::Bound;
+use gossip_core::coordination::OpId;
 
 use super::evidence::{Evidence, for_each, two_attempts, write_bound};
 use super::health::Observer;
 use super::outages::Conditions;
-use crate::record::Content;
-use crate::world::findings::{Checked, Finding, count, ensure};
-use crate::world::rules::{Excuse, Exemption, Rule};
+use crate::world::findings::{Checked, Finding, ensure};
+use crate::world::rules::{Excuse, Rule};
 
 /// A node that serves also forwards promptly, and its response agrees with the log.
 pub(super) fn check_writes(evidence: &Evidence, conditions: &Conditions<'_>) -> Checked {
-    let logged: BTreeMap<u128, bool> =
-        evidence.own_entries().map(|entry| (entry.command.op_id.0, entry.took_effect)).collect();
+    let logged: BTreeMap<OpId, bool> =
+        evidence.own_entries().map(|entry| (entry.command.op_id, entry.took_effect)).collect();
 
     for_each(&evidence.record.stub_writes, |write| {
         let outages = &conditions.through_node[write.node];
@@ -64,31 +64,4 @@ pub(super) fn check_watches(evidence: &Evidence, conditions: &Conditions<'_>) ->
         };
         Err(Finding::new(Rule::LateEndOfWatch, format!("a watch missed the end of its run although {lateness}")))
     })
-}
-
-pub(super) fn check_reads(evidence: &Evidence, _: &Conditions<'_>) -> Checked {
-    count("reads of stubs", evidence.record.stub_reads.len());
-    for_each(&evidence.record.stub_reads, |read| check_freshness(read.seen, read.newest))
-}
-
-/// Nothing may be missing from a stream that ends without an error.
-pub(super) fn check_slow_streams(evidence: &Evidence, _: &Conditions<'_>) -> Checked {
-    for_each(&evidence.record.slow_streams, |stream| match &stream.content {
-        Content::Watch { changes, has_end, node_may_have_stopped } => {
-            ensure(changes.is_sorted_by(|a, b| a < b), Rule::SlowWatchGoesBack, || "a watch went back".into())?;
-            let may_end = *has_end || Exemption::StoppingNode.applies(*node_may_have_stopped);
-            ensure(may_end, Rule::SlowWatchEndsEarly, || "a watch ended before its run".into())
-        }
-        Content::Pipeline { requests, responses } => {
-            let is_complete = responses.iter().copied().eq(0..*requests);
-            ensure(is_complete, Rule::PipelineMissesResponse, || "a pipeline did not answer each request once".into())
-        }
-        Content::Backup { newest, index: Ok(index) } => check_freshness(*index, *newest),
-        Content::Backup { index: Err(_), .. } => Err(Finding::new(Rule::BackupUnreadable, "a backup cannot be read")),
-    })
-}
-
-/// A linearizable read includes every entry that any node had applied before.
-fn check_freshness(seen: u64, newest: u64) -> Checked {
-    ensure(seen >= newest, Rule::StaleRead, || format!("it read entry {seen} after entry {newest}"))
 }

@@ -10,7 +10,9 @@ use crate::world::findings::{Checked, count, ensure};
 use crate::world::log::LOG;
 use crate::world::nodes::{self, Membership, Node};
 use crate::world::random::{chance, index, pick, sample, within};
+use crate::world::rare::{self, Occurrence};
 use crate::world::rules::{Excuse, Rule};
+use crate::world::stress::Stress;
 use crate::world::time::{Millis, now, sleep, sleep_until, wait_for};
 
 /// The cluster is idle once it has applied no command for this long. Guards may renew for longer than the limit.
@@ -35,8 +37,10 @@ impl<'a> Faults<'a> {
         let known = nodes::cluster();
         let fault = async {
             if chance(60) {
-                sleep(within(10, pick(&[100, 600]))).await;
-                self.strike(known).await;
+                let delay = within(10, pick(&[100, 600]));
+                let is_wanted = |occurrence: &Occurrence| Stress::Strikes.is_on() && is_target(occurrence.node);
+                let occurrence = rare::next(delay, is_wanted).await;
+                self.strike(known, occurrence.map(|occurrence| occurrence.node)).await;
             }
         };
         futures::join!(step, fault).0
@@ -87,13 +91,13 @@ impl<'a> Faults<'a> {
         Ok(())
     }
 
-    /// Injects one of the usual faults, and ends it.
-    async fn strike(&mut self, known_to_clients: Vec<usize>) {
+    /// Injects one of the usual faults, and ends it. It hits the node that has just had a rare event, if there is one.
+    async fn strike(&mut self, known_to_clients: Vec<usize>, with_event: Option<usize>) {
         let running: Vec<usize> = nodes::cluster().into_iter().filter(|node| is_target(*node)).collect();
         if running.is_empty() {
             return;
         }
-        let (begin, end) = draw(&running);
+        let (begin, end) = draw(&running, with_event);
         self.nemesis.step(begin).await;
         sleep(within(50, pick(&[600, 2_500]))).await;
         self.end_fault(end, known_to_clients).await;
@@ -151,9 +155,9 @@ fn names(nodes: &[usize]) -> Vec<String> {
 }
 
 /// The actions that begin and end a fault of these nodes.
-fn draw(running: &[usize]) -> (Action, Action) {
+fn draw(running: &[usize], with_event: Option<usize>) -> (Action, Action) {
     let leader = nodes::leader().filter(|leader| running.contains(leader) && chance(60));
-    let one = FaultTarget::Node(leader.unwrap_or_else(|| pick(running)));
+    let one = FaultTarget::Node(with_event.or(leader).unwrap_or_else(|| pick(running)));
     let some = if chance(50) { vec![one] } else { targets(running) };
     let cut = |shape| (Action::StartPartition(shape, LinkFault::Drop), Action::StopPartition);
 

@@ -1,22 +1,21 @@
 //! Founds a cluster: an empty one, or one from a backup.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
 use gossip_client::Consistency;
 use gossip_harness::schedule::node_name;
-use gossip_storage::{DataDir, Sizes};
 use gossip_worker::backup::Backup;
 use gossip_worker::restore::Target;
 
 use super::faults::Faults;
 use super::gossipctl;
-use crate::scenario::{DATA, peers_flag};
+use crate::scenario::peers_flag;
 use crate::world::findings::{count, ensure};
 use crate::world::nodes::{self, Flags, Node};
 use crate::world::random::{chance, pick, sample, within};
+use crate::world::recovery::data_dir;
 use crate::world::rules::Rule;
 use crate::world::time::{now, sleep};
 
@@ -56,8 +55,7 @@ impl Origin {
         for &node in &self.founders {
             nodes::install_founder(node, Flags { founders: self.founders.clone(), seeds: seeds.clone() });
             if let Some((backup, _)) = &self.backup {
-                let backend = Arc::new(nodes::with(node, |node| node.disk.clone()));
-                let dir = DataDir { backend, path: DATA.into(), sizes: Sizes::default() };
+                let dir = data_dir(nodes::with(node, |node| node.disk.clone()));
                 Target::new(dir, &node_name(node), &peers)
                     .and_then(|target| target.write(backup.clone(), Path::new("backup"), None))
                     .map_err(|exit| anyhow!("cannot restore a backup: {exit:?}"))?;

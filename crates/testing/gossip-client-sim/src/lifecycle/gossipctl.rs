@@ -27,6 +27,9 @@ pub(super) async fn run(command: &str) -> (bool, String) {
     let code = gossip_ctl::run_parsed(parse(line.split(' ').map(str::to_owned).collect()), &mut out, &mut err).await;
     let out = String::from_utf8_lossy(&out).into_owned();
     tracing::info!("gossipctl prints {}{}", out.trim(), String::from_utf8_lossy(&err).trim());
+    if code != ExitCode::SUCCESS {
+        members::record_failed_request();
+    }
     (code == ExitCode::SUCCESS, out)
 }
 

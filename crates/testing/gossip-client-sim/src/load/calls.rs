@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gossip_check::service::{LeaseId, Mutation, Request, Write};
 use gossip_client::{Client, Error, LeaseGuard, LeaseRef, Lost, OpId, with_place};
+use gossip_core::ids;
 use gossip_harness::schedule::ClientFault;
 use gossip_harness::workload::answers::Answered;
 
@@ -39,8 +40,14 @@ impl Caller {
         let mut is_duplicated =
             LINK_FAULTS.with_borrow(|faults| faults.clients.values().any(|fault| *fault == ClientFault::Duplicate));
         loop {
-            let call =
-                Call { worker: self.worker, op_id: op.get(), request: request.clone(), wait, from: now(), end: None };
+            let call = Call {
+                worker: self.worker,
+                op_id: ids::OpId(op.get()),
+                request: request.clone(),
+                wait,
+                from: now(),
+                end: None,
+            };
             let number = self.shared.record.borrow().calls.len();
             self.shared.record.borrow_mut().calls.push(call);
             let (result, place) = with_place(send(op)).await;

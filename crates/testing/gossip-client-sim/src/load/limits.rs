@@ -4,13 +4,12 @@ use futures::future::join_all;
 use gossip_client::{Client, Cursor, LeaseRef, Reason};
 
 use super::shared::Shared;
-use crate::record::FLOODING_TENANT;
+use crate::record::{FLOODING_TENANT, Overload};
 use crate::scenario::{Extra, SMALL_BUDGET};
-use crate::world::findings::count;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes;
 use crate::world::random::{chance, index, within};
-use crate::world::time::sleep;
+use crate::world::time::{millis, now, sleep};
 
 const REQUEST_BYTES: usize = 32 << 10;
 
@@ -41,11 +40,16 @@ async fn flood_memory(shared: &Shared, client: &Client) {
     while shared.until_over(sleep(within(2_000, 8_000))).await.is_some() {
         // The history does not show this load, so the checker would not allow for its time on narrow links.
         let is_narrow = LINK_FAULTS.with_borrow(|faults| faults.bandwidth.is_some());
-        let Some(leader) = nodes::leader().filter(|_| !is_narrow) else { continue };
-        let leader = client.pinned(&nodes::address(leader));
+        let Some(node) = nodes::leader().filter(|_| !is_narrow) else { continue };
+
+        let from = now();
+        let leader = client.pinned(&nodes::address(node));
         let send = |_| leader.checkpoint(leader.op_id(), "absent", &lease, cursor.clone());
         let results = join_all((0..4 * SMALL_BUDGET as usize / REQUEST_BYTES).map(send)).await;
-        let errors = results.into_iter().filter_map(Result::err);
-        count("requests refused for lack of memory", errors.filter(|error| error.kind() == Reason::Overloaded).count());
+
+        for error in results.into_iter().filter_map(Result::err).filter(|error| error.kind() == Reason::Overloaded) {
+            let retry_after = millis(error.retry_after.unwrap_or_default());
+            shared.record.borrow_mut().overloads.push(Overload { node, from, retry_after });
+        }
     }
 }

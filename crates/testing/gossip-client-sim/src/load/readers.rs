@@ -12,14 +12,16 @@ use gossip_tls::Dialer;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Streaming};
 
+use super::reads::read_backup;
 use super::shared::Shared;
-use crate::record::{Content, RECORDED_TENANT, SlowStream};
+use crate::record::{Content, RECORDED_TENANT, Read, ReadKind, SlowStream};
 use crate::scenario::Extra;
+use crate::world::hosts::Host;
 use crate::world::log::{LOG, Log};
 use crate::world::nodes;
 use crate::world::random::{chance, pick, within};
 use crate::world::stress::Stress;
-use crate::world::time::{now, sleep};
+use crate::world::time::{now, sleep, wait_for};
 
 /// The bytes that a node may send on a stream before its client reads them.
 const WINDOW: u32 = 256;
@@ -48,7 +50,7 @@ impl Source {
     }
 }
 
-/// `read` returns `None` if its stream did not end normally.
+/// `read` returns what the record must have of its stream, if that ended normally.
 async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Source) -> Option<Content>) {
     while Stress::SlowReaders.is_on() {
         shared.rest(within(100, 2_000)).await;
@@ -60,9 +62,13 @@ async fn repeat(shared: &Shared, read: impl AsyncFn(&Shared, Source) -> Option<C
     }
 }
 
-async fn read_late<T>(response: Response<Streaming<T>>) -> Option<Vec<T>> {
-    Stress::SlowReaders.count(1);
+async fn pause() {
     sleep(within(100, 8_000)).await;
+}
+
+async fn read_late<T>(response: Response<Streaming<T>>, pause: impl Future) -> Option<Vec<T>> {
+    Stress::SlowReaders.count(1);
+    pause.await;
     if chance(30) {
         return None;
     }
@@ -71,8 +77,12 @@ async fn read_late<T>(response: Response<Streaming<T>>) -> Option<Vec<T>> {
 
 async fn watch(shared: &Shared, source: Source) -> Option<Content> {
     let run = shared.current_run.borrow().clone()?;
-    let request = WatchRunRequest { tenant: RECORDED_TENANT.into(), run };
-    let responses = read_late(RunServiceClient::new(source.channel.clone()).watch_run(request).await.ok()?).await?;
+    let request = WatchRunRequest { tenant: RECORDED_TENANT.into(), run: run.clone() };
+    let response = RunServiceClient::new(source.channel.clone()).watch_run(request).await.ok()?;
+
+    // A watch may skip changes, except for the last. So that one should meet a full stream.
+    let has_ended = || shared.current_run.borrow().as_ref() != Some(&run);
+    let responses = read_late(response, wait_for(within(100, 40_000), has_ended)).await?;
 
     let runs: Vec<_> = responses.into_iter().filter_map(|response| response.run).collect();
     Some(Content::Watch {
@@ -92,9 +102,8 @@ async fn pipeline(_: &Shared, source: Source) -> Option<Content> {
         wait_ms: 0,
     };
     let calls = (0..PIPELINED_CALLS).map(move |id| PipelineRequest { id, call: Some(Call::Claim(claim())) });
-    let responses =
-        read_late(PipelineServiceClient::new(source.channel).pipeline(futures::stream::iter(calls)).await.ok()?)
-            .await?;
+    let response = PipelineServiceClient::new(source.channel).pipeline(futures::stream::iter(calls)).await.ok()?;
+    let responses = read_late(response, pause()).await?;
 
     let mut ids: Vec<u64> = responses.iter().map(|response| response.id).collect();
     ids.sort_unstable();
@@ -106,11 +115,16 @@ async fn backup(shared: &Shared, source: Source) -> Option<Content> {
     if shared.scenario.extra == Extra::Contract {
         return None;
     }
-    let newest = LOG.with_borrow(Log::newest);
-    let responses =
-        read_late(ClusterServiceClient::new(source.channel).backup(BackupRequest::default()).await.ok()?).await?;
+    let run = shared.current_run.borrow().clone()?;
+    let from = now();
+    let required = LOG.with_borrow(Log::newest);
+    let response = ClusterServiceClient::new(source.channel).backup(BackupRequest::default()).await.ok()?;
+    let pieces = read_late(response, pause()).await?;
 
-    let mut check = gossip_common::backup::Check::default();
-    responses.iter().for_each(|response| check.feed(&response.piece));
-    Some(Content::Backup { newest, index: check.end().map(|head| head.index) })
+    let bytes: Vec<u8> = pieces.into_iter().flat_map(|response| response.piece).collect();
+    let outcome = Ok(read_backup(&bytes, &run));
+    let node = Some(source.node);
+    let read = Read { host: Host::Operator, node, kind: ReadKind::Backup, run, from, to: now(), required, outcome };
+    shared.record.borrow_mut().reads.push(read);
+    None
 }

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use futures::future::join_all;
 use gossip_client::{Client, OpId};
+use gossip_core::ids;
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use gossip_proto::v1::{CreateRunRequest, ListRunsRequest, WatchRunRequest};
@@ -15,7 +16,8 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 
 use super::shared::Shared;
-use crate::record::{StubRead, StubWatch, StubWrite};
+use crate::record::{Observed, Read, ReadKind, StubWatch, StubWrite};
+use crate::world::hosts::Host;
 use crate::world::log::{LOG, Log};
 use crate::world::nodes::{self, Membership};
 use crate::world::random::within;
@@ -69,12 +71,21 @@ impl Stub {
 
     async fn read(mut self) {
         let from = now();
-        let newest = LOG.with_borrow(Log::newest);
+        let required = LOG.with_borrow(Log::newest);
         let request = ListRunsRequest { tenant: "empty".into(), page_size: 1, ..ListRunsRequest::default() };
-        let Ok(response) = self.runs.list_runs(request).await else { return };
+        let response = self.runs.list_runs(request).await.map_err(|error| error.message().to_owned());
 
-        let seen = response.into_inner().read.unwrap_or_default().applied_index;
-        self.shared.record.borrow_mut().stub_reads.push(StubRead { node: self.node, from, newest, seen });
+        let applied = response.map(|response| response.into_inner().read.unwrap_or_default().applied_index);
+        self.shared.record.borrow_mut().reads.push(Read {
+            host: Host::Operator,
+            node: Some(self.node),
+            kind: ReadKind::Runs,
+            run: String::new(),
+            from,
+            to: now(),
+            required,
+            outcome: applied.map(|applied| Observed { applied, ..Observed::default() }),
+        });
     }
 
     /// Two writes create the same run, so the state machine rejects one of them.
@@ -82,7 +93,12 @@ impl Stub {
         let op_id = OpId::random();
         let record = &self.shared.record;
         let number = record.borrow().stub_writes.len();
-        record.borrow_mut().stub_writes.push(StubWrite { node: self.node, op_id: op_id.get(), from: now(), end: None });
+        record.borrow_mut().stub_writes.push(StubWrite {
+            node: self.node,
+            op_id: ids::OpId(op_id.get()),
+            from: now(),
+            end: None,
+        });
         let message = CreateRunRequest {
             tenant: TENANT.into(),
             run: format!("written-{}-{}", self.shared.cluster, number / 2),

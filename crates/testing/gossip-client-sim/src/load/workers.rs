@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::calls::{Caller, NEVER, call_timeout, write};
 use super::shared::Shared;
-use super::{locks, pool};
+use super::{locks, pool, reads};
 use crate::record::{DEADLINE, HoldEnd, Watch, guard_name};
 use crate::scenario::START;
 use crate::world::hosts::Host;
@@ -59,6 +59,7 @@ async fn work_in_cluster(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
         this.repeat(Worker::hold_guard),
         this.repeat(Worker::use_plain_lease),
         this.repeat(Worker::watch),
+        this.repeat(Worker::read),
         locks::run(&this.caller),
         pool::run(&this.caller),
     );
@@ -201,10 +202,42 @@ impl Worker {
             futures::join!(one_write(), one_write());
         }
 
-        if chance(80) {
-            let send = async |op| client.release(op, run, lease).await;
-            let _ = caller.call(run, write(lease, Write::Release), send).await;
+        self.end_plain_lease(run, &grant).await;
+    }
+
+    /// Most leases are released. Some end with a change of their shard, and some expire.
+    async fn end_plain_lease(&self, run: &str, Grant { lease, range, .. }: &Grant) {
+        let caller = &self.caller;
+        let client = &caller.client;
+        // Every cursor is below this key.
+        let cut = [&range.start[..], &[0x80]].concat();
+
+        match index(20) {
+            0 => {
+                let send = async |op| client.split_replace(op, run, lease, vec![cut.clone()]).await;
+                let _ = caller.call(run, write(lease, Write::SplitReplace { cuts: vec![cut[..].into()] }), send).await;
+            }
+            1 => {
+                let send = async |op| client.split_residual(op, run, lease, cut.clone()).await;
+                let _ = caller.call(run, write(lease, Write::SplitResidual { at: cut[..].into() }), send).await;
+            }
+            2 => {
+                let park = async |op| client.park(op, run, lease, "later").await;
+                let _ = caller.call(run, write(lease, Write::Park { reason: "later".into() }), park).await;
+
+                let unpark = async |op| client.unpark(op, run, &lease.shard).await;
+                let _ = caller.call(run, (Mutation::Unpark { shard: lease.shard[..].into() }, 0), unpark).await;
+            }
+            3..=5 => {}
+            _ => {
+                let send = async |op| client.release(op, run, lease).await;
+                let _ = caller.call(run, write(lease, Write::Release), send).await;
+            }
         }
+    }
+
+    async fn read(&self, run: &str) {
+        reads::read(&self.caller, run, &shard_name(run, index(SHARDS))).await;
     }
 
     /// Watches the run until it ends. Some watchers also have a timer, which cancels each wait for the next change.

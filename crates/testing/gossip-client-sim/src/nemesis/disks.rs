@@ -1,4 +1,4 @@
-//! Power loss, corruption and I/O errors, on the disks of `gossip-sim`.
+//! Power loss, corruption, full disks and I/O errors, on the disks of `gossip-sim`.
 
 use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::fs::Failure;
@@ -32,6 +32,19 @@ pub(super) async fn lose_power(hit: &[usize]) {
         nodes::kill(node);
         nodes::with(node, |node| node.disk.lose_power(&mut disk_random(), faults, &mut RunCoverage::default()));
     }
+}
+
+/// Leaves no space for a moment. A node that has not stopped by then gets its space back, and writes again.
+pub(super) async fn fill(hit: &[usize]) {
+    let have_stopped = || !hit.iter().any(|node| nodes::is_up(*node));
+    for &node in hit {
+        nodes::with(node, Node::expect_failure);
+        nodes::with(node, |node| node.set_full(true));
+    }
+    wait_for(TIME_TO_FAIL, have_stopped).await;
+
+    hit.iter().for_each(|node| nodes::with(*node, |node| node.set_full(false)));
+    wait_for(TIME_TO_FAIL, have_stopped).await;
 }
 
 /// Corrupts a node's data, or fails an operation instead. Returns a description.

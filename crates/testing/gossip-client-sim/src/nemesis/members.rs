@@ -6,6 +6,8 @@ use tokio::time::timeout;
 
 use crate::world::findings::{Checked, ensure};
 use crate::world::nodes::{self, Flags, Membership};
+use crate::world::random::pick;
+use crate::world::rare;
 use crate::world::rules::Rule;
 use crate::world::time::{Millis, duration, sleep, wait_for};
 
@@ -21,6 +23,11 @@ pub(crate) async fn retry(limit: Millis, attempt: impl AsyncFn() -> Option<()>) 
     timeout(duration(limit), attempts).await.is_ok()
 }
 
+/// The node that got the request may still carry it out. That is usually the leader.
+pub(crate) fn record_failed_request() {
+    rare::record(rare::FAILED_REQUEST, nodes::leader().unwrap_or_else(|| pick(&nodes::cluster())));
+}
+
 /// Adds or removes a node. All attempts have one op id, so that a late one cannot undo the next change.
 async fn change(client: &Client, node: usize, is_added: bool, limit: Millis) -> bool {
     let name = node_name(node);
@@ -33,6 +40,9 @@ async fn change(client: &Client, node: usize, is_added: bool, limit: Millis) -> 
         }
     };
     let is_done = retry(limit, attempt).await;
+    if !is_done {
+        record_failed_request();
+    }
     nodes::with(node, |node| node.pending_change.take_if(|_| is_done));
     is_done
 }

@@ -19,7 +19,7 @@ use crate::checks::evidence::Evidence;
 use crate::checks::own_findings;
 use crate::load::shared::Shared;
 use crate::operator::{await_clients, connect_workers, found_cluster, start_load};
-use crate::record::{Content, Record};
+use crate::record::{Content, ReadKind, Record};
 use crate::run::run;
 use crate::scenario::Extra;
 use crate::world::hosts::Host;
@@ -56,7 +56,7 @@ async fn operate(clusters: Vec<Rc<Shared>>) -> Result<()> {
     stress::enable(&[Stress::SlowReaders]);
     let load = start_load(shared, &connect_workers(shared)?);
     sleep(SHORTEST_LOAD).await;
-    wait_for(Millis::MAX, || has_each_stream(&shared.record.borrow())).await;
+    wait_for(Millis::MAX, || is_complete(&shared.record.borrow())).await;
 
     stress::enable(&[]);
     shared.over.send_replace(true);
@@ -65,11 +65,13 @@ async fn operate(clusters: Vec<Rc<Shared>>) -> Result<()> {
     Ok(())
 }
 
-fn has_each_stream(record: &Record) -> bool {
+fn is_complete(record: &Record) -> bool {
     let has = |is_wanted: fn(&Content) -> bool| record.slow_streams.iter().any(|stream| is_wanted(&stream.content));
+    let has_read = |kind| record.reads.iter().any(|read| read.kind == kind && read.outcome.is_ok());
     has(|content| matches!(content, Content::Watch { .. }))
         && has(|content| matches!(content, Content::Pipeline { .. }))
-        && has(|content| matches!(content, Content::Backup { .. }))
+        && !record.overloads.is_empty()
+        && [ReadKind::Backup, ReadKind::Run].into_iter().all(has_read)
 }
 
 struct Rows<'a> {

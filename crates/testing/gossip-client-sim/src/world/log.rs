@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use gossip_core::coordination::{Answer, Command, Op, Rejection, Stamp};
+use gossip_core::coordination::{Answer, Command, Op, OpId, Rejection, Stamp};
+use gossip_harness::contract::difference;
 use gossip_proto::errors::ErrorDetail;
 use tonic::Status;
 
@@ -13,6 +14,9 @@ use super::rules::Rule;
 use super::time::{Millis, now};
 
 pub(crate) type Outcome = Result<Answer, Rejection>;
+
+/// The tenant whose calls are in the history.
+pub(crate) const RECORDED_TENANT: &str = "default";
 
 thread_local! {
     pub(crate) static LOG: RefCell<Log> = RefCell::default();
@@ -56,7 +60,7 @@ pub(crate) struct Attempts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     pub(crate) entries: BTreeMap<u64, Entry>,
-    pub(crate) attempts: BTreeMap<u128, Attempts>,
+    pub(crate) attempts: BTreeMap<OpId, Attempts>,
     /// Describes the first entry that two nodes applied differently.
     pub(crate) difference: Option<Finding>,
 }
@@ -65,6 +69,14 @@ impl Log {
     /// The highest index that any node has applied.
     pub(crate) fn newest(&self) -> u64 {
         self.entries.keys().next_back().copied().unwrap_or(0)
+    }
+
+    /// The entries that changed this run of the recorded tenant.
+    pub(crate) fn changes_of(&self, run: &str) -> impl Iterator<Item = (u64, &Entry)> {
+        let is_change = move |entry: &Entry| {
+            entry.took_effect && entry.command.tenant.as_str() == RECORDED_TENANT && entry.command.run.as_str() == run
+        };
+        self.entries.iter().filter(move |(_, entry)| is_change(entry)).map(|(index, entry)| (*index, entry))
     }
 
     /// The number of mutations that reached any node after `from`, including retries.
@@ -83,7 +95,8 @@ pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome:
             let describe = || format!("the committed entry {index} of {} was replaced by {command:?}", first.by.name());
             log.difference.get_or_insert_with(|| Finding::new(Rule::EntryReplaced, describe()));
         } else if first.outcome != *outcome {
-            let describe = || format!("entry {index} gave both {:?} and {outcome:?}", first.outcome);
+            let describe =
+                || format!("for entry {index}, {}, as on {}", difference(outcome, &first.outcome), first.by.name());
             log.difference.get_or_insert_with(|| Finding::new(Rule::OutcomesDiffer, describe()));
         }
     });
@@ -91,13 +104,13 @@ pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome:
 
 pub(super) fn record_request(command: &Command) {
     let first = || Attempts { command: command.clone(), received: Vec::new(), rejected: Vec::new() };
-    LOG.with_borrow_mut(|log| log.attempts.entry(command.op_id.0).or_insert_with(first).received.push(now()));
+    LOG.with_borrow_mut(|log| log.attempts.entry(command.op_id).or_insert_with(first).received.push(now()));
 }
 
 pub(super) fn record_error(op_id: &str, error: &Status) {
     LOG.with_borrow_mut(|log| {
         if let Ok(op_id) = u128::from_str_radix(op_id, 16)
-            && let Some(attempts) = log.attempts.get_mut(&op_id)
+            && let Some(attempts) = log.attempts.get_mut(&OpId(op_id))
             && ErrorDetail::from_status(error).definite
         {
             attempts.rejected.push(now());

@@ -1,7 +1,7 @@
 //! Runs `gossip_worker::node::run` on each simulated machine.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,8 +17,9 @@ use gossip_storage::backend::Backend;
 use gossip_tls::tcp::{Pending, TcpStream};
 use gossip_worker::config::Settings;
 use gossip_worker::{Listener, Machine};
-use raft::eraftpb::Message;
+use raft::eraftpb::{EntryType, Message};
 use tokio::sync::Notify;
+use tokio::task;
 use tonic::Status;
 use tonic::transport::Uri;
 use turmoil::Sim;
@@ -29,10 +30,12 @@ use super::random::{bits, pick, within};
 use super::rules::{Exemption, Rule};
 use super::stress::Stress;
 use super::time::{Millis, NodeClock, is_paused, now, sleep, wait_for};
-use super::{log, sockets};
+use super::{log, rare, recovery, sockets};
 
 pub(crate) const FIRST_PORT: u16 = 7000;
 pub(crate) const FILE_LIMIT: usize = 192;
+/// A sync with this delay hangs until its fault ends.
+pub(crate) const HUNG_SYNC: Millis = 10_000;
 const AMPLE_SPACE: u64 = 10 << 30;
 /// Too little for new data, but enough for the log and for snapshots.
 const LOW_SPACE: u64 = 50 << 20;
@@ -88,6 +91,9 @@ pub(crate) struct Node {
     /// When the last delayed sync ends, and its delay.
     slow_sync: (Millis, Millis),
     pub(crate) is_low_on_space: bool,
+    is_full: bool,
+    /// The tasks that stand for threads with a low priority.
+    background_tasks: HashSet<task::Id>,
     /// The process was started or stopped, and turmoil has not yet followed.
     has_changed: bool,
 }
@@ -122,7 +128,13 @@ impl Node {
 
     pub(crate) fn set_low_on_space(&mut self, is_low: bool) {
         self.is_low_on_space = is_low;
-        self.disk.set_free_bytes(if is_low { LOW_SPACE } else { AMPLE_SPACE });
+        self.set_full(self.is_full);
+    }
+
+    pub(crate) fn set_full(&mut self, is_full: bool) {
+        self.is_full = is_full;
+        let usual = if self.is_low_on_space { LOW_SPACE } else { AMPLE_SPACE };
+        self.disk.set_free_bytes(if is_full { 0 } else { usual });
     }
 
     pub(crate) fn replace_disk(&mut self) {
@@ -147,6 +159,12 @@ impl Node {
     pub(crate) fn steady_process(&self) -> Option<u64> {
         let process = self.process.as_ref()?;
         (self.is_member() && !process.is_terminated && !process.may_fail).then_some(process.id)
+    }
+
+    /// Whether the current task can write. A snapshot that waits for space would block the whole simulation.
+    fn can_write(&self) -> bool {
+        let needs_space = self.is_full && self.background_tasks.contains(&task::id());
+        self.sync_delay != HUNG_SYNC && !needs_space
     }
 
     /// A sync that is in progress outlasts the fault.
@@ -344,16 +362,20 @@ impl Machine for CurrentMachine {
     fn sync(&self) -> BoxFuture<'static, ()> {
         let node = current();
         let delay = with(node, |node| {
-            node.slow_sync = node.slow_sync.max((now() + node.sync_delay, node.sync_delay));
-            node.sync_delay
+            let delay = if node.sync_delay == HUNG_SYNC { 0 } else { node.sync_delay };
+            node.slow_sync = node.slow_sync.max((now() + delay, delay));
+            delay
         });
         Box::pin(async move {
             sleep(delay + within(1, LONGEST_USUAL_SYNC)).await;
-            wait_for(Millis::MAX, || !is_paused(node)).await;
+            wait_for(Millis::MAX, || !is_paused(node) && with(node, |node| node.can_write())).await;
         })
     }
 
     fn schedule_thread(&self, has_low_priority: bool) -> BoxFuture<'static, ()> {
+        if has_low_priority {
+            with(current(), |node| node.background_tasks.insert(task::id()));
+        }
         Box::pin(async move {
             if Stress::SlowThreads.is_on() {
                 Stress::SlowThreads.count(1);
@@ -398,10 +420,27 @@ impl Machine for CurrentMachine {
     }
 
     fn record_sync(&self, writes: &[Persist]) {
-        let durable = with(current(), |node| {
-            writes.iter().for_each(|write| node.durable.add(write));
-            node.durable.clone()
-        });
+        let number = current();
+        let mut durable = with(number, |node| node.durable.clone());
+        let mut is_unusual = false;
+
+        for write in writes {
+            let truncates = durable.is_overwritten_by(write);
+            if truncates {
+                rare::record(rare::TRUNCATED_LOG, number);
+            }
+            if write.entries.iter().any(|entry| entry.get_entry_type() == EntryType::EntryConfChange) {
+                rare::record(rare::CHANGED_MEMBERS, number);
+            }
+            is_unusual |= truncates || write.snapshot.is_some();
+            durable.add(write);
+        }
         tracing::debug!(target: "gossip_disk", "synced {durable:?}");
+
+        let (disk, may_fail) = with(number, |node| (node.disk.clone(), node.may_fail()));
+        if !may_fail && (is_unusual || within(1, 200) == 1) {
+            recovery::check(&disk, &durable).unwrap_or_else(Finding::report);
+        }
+        with(number, |node| node.durable = durable);
     }
 }

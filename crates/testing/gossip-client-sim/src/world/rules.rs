@@ -38,11 +38,11 @@ rules! {
     Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease];
     Guarantee(S5) => [UnknownOpId];
     Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang];
-    Guarantee(S8) => [EntryReplaced, MessageBeforeSync, StaleRead, SuccessNotInLog, RejectionNotInLog];
+    Guarantee(S8) => [EntryReplaced, MessageBeforeSync, WrongRecovery, StaleRead, WrongStateOfRun, SuccessNotInLog, RejectionNotInLog];
     Guarantee(G1) => [MemberListedTwice];
-    Guarantee(A1) => [LateResponse];
+    Guarantee(A1) => [LateResponse, LateRead];
     Guarantee(A3) => [WaitEndsEarly, LateChange, LateEndOfWatch];
-    Own("call") => [ForeignResponse, CallOutlastsDeadline, CallGivesUpEarly, UnfoundedDefiniteError];
+    Own("call") => [ForeignResponse, CallOutlastsDeadline, CallGivesUpEarly, LongRetryDelay, UnfoundedDefiniteError];
     Own("watch") => [WatchGoesBack, WatchMissesChange, WatchFails];
     Own("guard") => [
         GuardStartsExpired,

@@ -22,6 +22,12 @@ pub(crate) enum Stress {
     SlowThreads,
     /// Processes are killed between a write and its sync.
     KillsInWrites,
+    /// A node that is to be killed runs out of disk space first.
+    FullDisks,
+    /// The syncs of a slow disk hang until the fault ends.
+    HungDisks,
+    /// Faults strike the nodes that have a rare event.
+    Strikes,
     /// Clients stop reading their streams, and then continue or leave.
     SlowReaders,
     /// The whole load pauses for some seconds.
@@ -33,12 +39,15 @@ pub(crate) enum Stress {
 }
 
 /// Each with the percentage of the seeds that have it, and its name in a sweep's coverage.
-const TABLE: [(Stress, u64, &str); 9] = [
+const TABLE: [(Stress, u64, &str); 12] = [
     (Stress::DeadConnections, 50, "dead connections"),
     (Stress::StalledConnections, 15, "stalled connections"),
     (Stress::SmallSocketBuffers, 40, "blocked sockets"),
     (Stress::SlowThreads, 50, "slow threads"),
     (Stress::KillsInWrites, 40, "kills in a write"),
+    (Stress::FullDisks, 30, "full disks"),
+    (Stress::HungDisks, 40, "hung disks"),
+    (Stress::Strikes, 60, "strikes at rare events"),
     (Stress::SlowReaders, 25, "slow readers"),
     (Stress::Pause, 25, "paused callers"),
     (Stress::Bursts, 15, "bursts"),

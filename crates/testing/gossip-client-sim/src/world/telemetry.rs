@@ -1,6 +1,6 @@
 //! Collects each node's log and metrics.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::sync::Arc;
 
@@ -10,9 +10,9 @@ use tracing_subscriber::prelude::*;
 
 use super::findings::{count, violation};
 use super::hosts::{self, Host};
-use super::nodes;
 use super::rules::Rule;
 use super::time::{Millis, now};
+use super::{nodes, rare};
 
 /// Counters, and the events that they show.
 const COUNTED: [(&str, &str); 2] =
@@ -20,6 +20,7 @@ const COUNTED: [(&str, &str); 2] =
 
 thread_local! {
     pub(crate) static LINES: RefCell<Vec<Line>> = RefCell::default();
+    static IS_DISCARDED: Cell<bool> = const { Cell::new(false) };
 }
 
 #[derive(Debug)]
@@ -31,10 +32,20 @@ pub(crate) struct Line {
 
 pub(crate) fn install(level: LevelFilter) {
     let filter = Targets::new().with_default(LevelFilter::WARN).with_target("gossip", level);
+    // Some rare events have only debug messages, and the level must not change the run.
+    let filter = filter.with_target("gossip_storage", LevelFilter::DEBUG);
     let lines = tracing_subscriber::fmt::layer().without_time().with_ansi(false).with_writer(|| NodeLog);
     tracing_subscriber::registry().with(lines).with(filter).init();
     metrics::set_global_recorder(NodeMetrics).expect("a process runs one seed");
     COUNTED.iter().for_each(|(_, event)| count(event, 0));
+}
+
+/// Runs code of the product that is not part of the running node.
+pub(super) fn without_log<T>(work: impl FnOnce() -> T) -> T {
+    IS_DISCARDED.set(true);
+    let result = work();
+    IS_DISCARDED.set(false);
+    result
 }
 
 /// Receives one line in each write.
@@ -42,12 +53,13 @@ struct NodeLog;
 
 impl io::Write for NodeLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Some((host, _)) = hosts::current() else { return Ok(bytes.len()) };
+        let Some((host, _)) = hosts::current().filter(|_| !IS_DISCARDED.get()) else { return Ok(bytes.len()) };
         let text = String::from_utf8_lossy(bytes).trim().to_owned();
         let may_fail = |node| nodes::with(node, |node| node.may_fail());
         if text.starts_with("ERROR") && !hosts::current_node().is_none_or(may_fail) {
             violation(Rule::NodeLogsError, format!("it logged {text}"));
         }
+        hosts::current_node().into_iter().for_each(|node| rare::record_log_line(&text, node));
         LINES.with_borrow_mut(|lines| lines.push(Line { at: now(), host, text }));
         Ok(bytes.len())
     }

@@ -29,6 +29,7 @@ use tokio::time::sleep;
 
 use self::novelty::Novelty;
 use self::tenant::Tenant;
+pub use self::tenant::difference;
 use self::wire::{Failed, Wire};
 use crate::load::workload::NodeAddress;
 use crate::record::coverage::Coverage;

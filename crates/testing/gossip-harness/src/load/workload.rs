@@ -25,7 +25,7 @@ mod session;
 mod shard_acquisition;
 mod split_correctness;
 mod throwaway;
-mod values;
+pub mod values;
 mod watch;
 mod worker;
 

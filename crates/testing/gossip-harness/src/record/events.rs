@@ -70,6 +70,14 @@ events! {
     FaultAtSnapshot: "fault-at-snapshot",
 }
 
+/// The events that a node logs, each with the start of its message. The simulation also injects faults at these.
+pub const LOGGED: [(&str, Event); 4] = [
+    ("no longer the leader", Event::LeaderSteppedDown),
+    ("removed a journal segment", Event::SegmentRemoved),
+    ("wrote a snapshot", Event::SnapshotWritten),
+    ("loaded the leader's snapshot", Event::SnapshotInstalled),
+];
+
 /// The counters of one run. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Events(Arc<Mutex<Counts>>);
@@ -131,13 +139,11 @@ fn of_released_point(op: &Op) -> Option<Event> {
 
 fn of_log_line(line: &str) -> Option<Event> {
     let fields: serde_json::Value = serde_json::from_str(line).ok()?;
-    match fields["message"].as_str()? {
-        "removed a journal segment" => Some(Event::SegmentRemoved),
-        "wrote a snapshot" => Some(Event::SnapshotWritten),
-        "sent a snapshot" if fields["pieces"].as_u64() > Some(1) => Some(Event::SnapshotInPieces),
-        "loaded the leader's snapshot" => Some(Event::SnapshotInstalled),
-        message => message.starts_with("no longer the leader").then_some(Event::LeaderSteppedDown),
+    let message = fields["message"].as_str()?;
+    if message == "sent a snapshot" && fields["pieces"].as_u64() > Some(1) {
+        return Some(Event::SnapshotInPieces);
     }
+    LOGGED.into_iter().find(|(start, _)| message.starts_with(start)).map(|(_, event)| event)
 }
 
 /// The report lines. Empty if the run did not count events.

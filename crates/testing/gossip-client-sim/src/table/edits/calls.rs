@@ -98,6 +98,10 @@ fn deadlines(rows: &mut Rows<'_>) {
         run.give_up(early, Error { retry_after: Some(duration(50_000)), ..error("OVERLOADED") });
     });
 
+    rows.limit(Excuse::RetryDelay, Rule::LongRetryDelay, [1_000, 1_010], |run, retry_after| {
+        run.evidence.record.overloads[0].retry_after = retry_after;
+    });
+
     rows.limit(bounds::Excuse::EarlyEnd, Rule::WaitEndsEarly, [990, 1_010], |run, early| {
         run.delay_response(2_500 - early);
         run.call().wait = 2_500;

@@ -50,7 +50,7 @@ impl Run {
         renewal.command.op = Op::Renew { lease, lease_ms: 1_500 };
 
         let log = &mut self.evidence.log;
-        log.attempts.entry(renewal.command.op_id.0).and_modify(|attempts| attempts.received[0] = at);
+        log.attempts.entry(renewal.command.op_id).and_modify(|attempts| attempts.received[0] = at);
         log.entries.entry(log.newest() + 1).or_insert(renewal)
     }
 

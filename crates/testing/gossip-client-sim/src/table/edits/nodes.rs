@@ -5,7 +5,8 @@ use gossip_core::coordination::{Op, Rejection};
 use gossip_proto::errors::ErrorDetail;
 
 use super::{NODES, Rows, Run, first};
-use crate::record::{Content, FLOODING_TENANT, StubWrite};
+use crate::load::reads::read_backup;
+use crate::record::{Content, FLOODING_TENANT, Observed, Read, ReadKind, StubWrite};
 use crate::world::hosts::Host;
 use crate::world::log::Entry;
 use crate::world::rules::{Excuse, Exemption, Rule};
@@ -36,6 +37,15 @@ impl Run {
         at
     }
 
+    /// A read that has succeeded.
+    fn read(&mut self, kind: ReadKind) -> &mut Read {
+        first(&mut self.evidence.record.reads, |read| read.kind == kind && read.outcome.is_ok())
+    }
+
+    fn observed(&mut self, kind: ReadKind) -> &mut Observed {
+        self.read(kind).outcome.as_mut().expect("it has succeeded")
+    }
+
     /// Applies an edit to each stream.
     fn edit_streams(&mut self, edit: impl Fn(&mut Content)) {
         self.evidence.record.slow_streams.iter_mut().for_each(|stream| edit(&mut stream.content));
@@ -52,7 +62,7 @@ impl Run {
 }
 
 fn writes(rows: &mut Rows<'_>) {
-    rows.rule(Rule::SuccessNotInLog, |run| run.write().op_id = u128::MAX);
+    rows.rule(Rule::SuccessNotInLog, |run| run.write().op_id.0 = u128::MAX);
     rows.rule(Rule::RejectionNotInLog, |run| _ = run.fail_write("RUN_EXISTS", true));
     rows.rule(Rule::DefiniteErrorInLog, |run| _ = run.fail_write("NOT_LEADER", true));
     rows.limit(Excuse::RoundTrips, Rule::StubWriteHangs, [1_290, 1_310], |run, delay| {
@@ -93,25 +103,21 @@ fn reads(rows: &mut Rows<'_>) {
         watch.from = run.later;
         watch.to = Some(run.later + delay);
     });
-    rows.rule(Rule::StaleRead, |run| {
-        let read = &mut run.evidence.record.stub_reads[0];
-        read.newest = read.seen + 1;
+
+    for kind in [ReadKind::Backup, ReadKind::Run] {
+        rows.rule(Rule::StaleRead, |run| {
+            let required = run.observed(kind).applied + 1;
+            run.read(kind).required = required;
+        });
+        rows.rule(Rule::WrongStateOfRun, |run| run.observed(kind).changed_at.iter_mut().for_each(|index| *index += 1));
+    }
+    rows.rule(Rule::BackupUnreadable, |run| *run.observed(ReadKind::Backup) = read_backup(b"gossip-rs backup 1", "r0"));
+    rows.exact(Rule::LateRead, [2_990, 3_010], |run, delay| {
+        let from = run.later;
+        let read = run.read(ReadKind::Run);
+        *read = Read { node: None, from, to: from + delay, ..read.clone() };
     });
 
-    rows.rule(Rule::StaleRead, |run| {
-        run.edit_streams(|content| {
-            if let Content::Backup { newest, index: Ok(index) } = content {
-                *newest = *index + 1;
-            }
-        });
-    });
-    rows.rule(Rule::BackupUnreadable, |run| {
-        run.edit_streams(|content| {
-            if let Content::Backup { index, .. } = content {
-                *index = Err("it is truncated".into());
-            }
-        });
-    });
     rows.rule(Rule::PipelineMissesResponse, |run| {
         run.edit_streams(|content| {
             if let Content::Pipeline { responses, .. } = content {

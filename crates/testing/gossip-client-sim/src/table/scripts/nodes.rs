@@ -143,6 +143,17 @@ fn logs(rows: &mut Rows<'_>) {
     rows.with(planted("acquire-ignores-live-lease")).rule(Rule::HistoryChecker, run_workers);
     rows.with(planted("entry-applied-differently")).rule(Rule::OutcomesDiffer, run_workers);
 
+    // The node's further writes reach only its open files. Its next snapshot is checked.
+    rows.with(ONE_NODE).rule(Rule::WrongRecovery, async |cluster: &Cluster, has_defect| {
+        if has_defect == 1 {
+            nodes::with(0, |node| node.disk = node.disk.copy());
+        }
+        for number in 0..40 {
+            write(cluster, &format!("run-{number}")).await?;
+        }
+        Ok(())
+    });
+
     // All nodes lose their disks.
     rows.rule(Rule::EntryReplaced, async |cluster: &Cluster, has_defect| {
         for round in 0..2 {

@@ -57,7 +57,7 @@ pub(super) fn brief(text: &str) -> String {
 }
 
 /// Describes two values from where they begin to differ.
-pub(super) fn difference(seen: &impl Debug, expected: &impl Debug) -> String {
+pub fn difference(seen: &impl Debug, expected: &impl Debug) -> String {
     let texts = [format!("{seen:?}"), format!("{expected:?}")];
     let same = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
     let [seen, expected] = texts.map(|text| brief(&text.chars().skip(same.saturating_sub(60)).collect::<String>()));

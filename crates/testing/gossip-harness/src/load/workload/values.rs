@@ -39,7 +39,7 @@ pub(super) fn with_answer(clock: Clock, sent: Value, answered: &impl Answered) -
 }
 
 /// A shard's record as returned by reads.
-pub(super) fn record(info: &ShardInfo) -> Value {
+pub fn record(info: &ShardInfo) -> Value {
     let lease = |lease: &gossip_client::LeaseRecord| Lease {
         worker: lease.worker[..].into(),
         granted: lease.granted_ms,
