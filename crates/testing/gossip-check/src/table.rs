@@ -74,7 +74,10 @@ impl Table {
     /// One line for each row that has failed, and for each rule, bound or excuse without a row.
     pub fn finish(mut self) -> Result<usize, String> {
         self.failures.extend(self.without_row.iter().map(|name| format!("{name} has no row")));
-        if self.failures.is_empty() { Ok(self.rows) } else { Err(self.failures.join("\n")) }
+        if self.failures.is_empty() {
+            return Ok(self.rows);
+        }
+        Err(format!("{}\nSee the table of checks in docs/internals/test-suite.md.", self.failures.join("\n")))
     }
 }
 
@@ -114,6 +117,6 @@ mod tests {
     #[test]
     fn each_rule_and_excuse_needs_a_row() {
         let error = Table::new(&[Rule::Lost]).requiring(&[Slack]).finish().unwrap_err();
-        assert_eq!(error, "gossip_check Rule::Lost has no row\ngossip_check Slack::Slack has no row");
+        assert!(error.starts_with("gossip_check Rule::Lost has no row\ngossip_check Slack::Slack has no row\n"));
     }
 }

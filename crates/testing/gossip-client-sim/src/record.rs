@@ -176,7 +176,7 @@ pub(crate) struct Read {
     pub(crate) run: String,
     pub(crate) from: Millis,
     pub(crate) to: Millis,
-    /// The entry that the response must include. For a linearizable read, that is the newest one that any node had applied.
+    /// The entry that the response must include. A linearizable read needs the newest one that any node had applied.
     pub(crate) required: u64,
     pub(crate) outcome: Result<Observed, String>,
 }

@@ -84,7 +84,9 @@ impl Moment<'_> {
             return false;
         }
 
-        let mut leaders = self.members.iter().filter(|node| self.runs(**node) && self.machine(**node).leads);
+        // A node's claim to lead counts only until a ready leader with a higher term exists.
+        let leads = |node: usize| self.step.leader.map_or(self.machine(node).leads, |leader| leader == node);
+        let mut leaders = self.members.iter().filter(|node| self.runs(**node) && leads(**node));
         let is_leader_hidden = match observer {
             Observer::Client(client) => {
                 leaders.any(|leader| !self.reaches(client, *leader))

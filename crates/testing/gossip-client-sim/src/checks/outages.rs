@@ -66,7 +66,6 @@ impl<'a> Conditions<'a> {
     pub(super) fn of(timeline: &'a [Step]) -> Self {
         let health = Health::of(timeline);
         let mut conditions = Conditions::default();
-        let mut leader = None;
         let mut previous_usable: [Vec<usize>; WORKERS] = Default::default();
 
         for (previous, moment) in health.moments.iter().zip(health.moments.iter().skip(1)) {
@@ -74,7 +73,9 @@ impl<'a> Conditions<'a> {
             let size = moment.members.len();
             let machines = 0..moment.step.machines.len();
 
-            leader = moment.step.leader.or(leader);
+            // A cluster that must have recovered has no excuse for a missing leader.
+            let possible_leader = || moment.majorities[0][0];
+            let leader = moment.step.leader.or(moment.has_settled().then(possible_leader));
             let is_electing = moment.step.leader.is_none() || moment.step.leader != previous.step.leader;
             let serving = match leader {
                 Some(leader) if moment.has_settled() || !is_electing => serving_with(leader, moment),

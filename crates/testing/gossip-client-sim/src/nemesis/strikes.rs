@@ -12,11 +12,12 @@ use crate::world::rare::{self, Occurrence};
 use crate::world::stress::Stress;
 use crate::world::time::{Millis, now, sleep, sleep_until};
 
-/// Longer than the bounds of A1 and A3, so that a missing handover shows.
+/// Longer than the bounds of A1 and A3, so that a leader that is not replaced fails them.
 const LONGEST: Millis = 5_000;
 
 impl Nemesis<'_> {
-    /// Waits until this time, and strikes meanwhile. Each kind of event gets one chance, so frequent ones hide no others.
+    /// Waits until this time, and strikes meanwhile.
+    /// Each kind of event gets only one chance, so that the frequent ones hide no others.
     pub(crate) async fn strike_until(&mut self, end: Millis) {
         // Fault points cannot overlap with other faults.
         while Stress::Strikes.is_on() && !self.scenario.schedule.arms_points() && now() < end {
@@ -41,11 +42,10 @@ impl Nemesis<'_> {
         let (begin, end) = draw(FaultTarget::Node(node));
         self.step(begin).await;
 
-        let length = within(0, pick(&[0, 500, LONGEST]));
         if chance(30) {
             rare::next(LONGEST, |other| other.node != node && self.may_strike(other)).await;
         } else {
-            sleep(length).await;
+            sleep(within(0, pick(&[0, 500, LONGEST]))).await;
         }
         self.step(end).await;
     }

@@ -438,7 +438,8 @@ impl Machine for CurrentMachine {
         tracing::debug!(target: "gossip_disk", "synced {durable:?}");
 
         let (disk, may_fail) = with(number, |node| (node.disk.clone(), node.may_fail()));
-        if !may_fail && (is_unusual || within(1, 200) == 1) {
+        let is_sampled = within(1, 200) == 1;
+        if !may_fail && (is_unusual || is_sampled) {
             recovery::check(&disk, &durable).unwrap_or_else(Finding::report);
         }
         with(number, |node| node.durable = durable);

@@ -53,7 +53,7 @@ pub(super) fn record_log_line(line: &str, node: usize) {
     logged().filter(|(message, _)| line.contains(message)).for_each(|(_, event)| record(event, node));
 }
 
-/// Waits for a wanted event, which may also have happened just before. It stays available for the next call.
+/// Waits for a wanted event, which may also have happened just before. A later call can find the same one.
 pub(crate) async fn next(limit: Millis, is_wanted: impl Fn(&Occurrence) -> bool) -> Option<Occurrence> {
     let find = || {
         PENDING.with_borrow_mut(|pending| {

@@ -38,7 +38,15 @@ rules! {
     Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease];
     Guarantee(S5) => [UnknownOpId];
     Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang];
-    Guarantee(S8) => [EntryReplaced, MessageBeforeSync, WrongRecovery, StaleRead, WrongStateOfRun, SuccessNotInLog, RejectionNotInLog];
+    Guarantee(S8) => [
+        EntryReplaced,
+        MessageBeforeSync,
+        WrongRecovery,
+        StaleRead,
+        WrongStateOfRun,
+        SuccessNotInLog,
+        RejectionNotInLog,
+    ];
     Guarantee(G1) => [MemberListedTwice];
     Guarantee(A1) => [LateResponse, LateRead];
     Guarantee(A3) => [WaitEndsEarly, LateChange, LateEndOfWatch];
@@ -180,7 +188,7 @@ pub(crate) enum Exemption {
     NoMajority,
     /// A fault keeps the client from reaching the leader.
     HiddenLeader,
-    /// A node has just exited, or a client can no longer use it. The requests that it held begin again.
+    /// A node has just exited, or become unusable. A client must repeat its requests there, so their limits restart.
     NewFault,
     /// A node may log errors and exit after a fault of its disk, or while it is outside the cluster.
     ExpectedFailure,

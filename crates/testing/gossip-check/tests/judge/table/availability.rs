@@ -37,6 +37,8 @@ pub(super) fn restart(run: Run) -> Run {
 fn outages(rows: &mut Rows) {
     let rule = Rule::Outage;
     rows.limit(Bound::Write, rule, [2_900, 3_100], outage);
+    // What the nodes report, such as a new term, extends no bound.
+    rows.limit(Bound::Write, rule, [2_900, 3_100], |length| outage(length).poll(11_000, "n3", ":leader n1 :term 3"));
     rows.limit(Excuse::SilentNode, rule, [3_900, 4_100], |length| {
         outage(length).nodes(5).nemesis(9_000, "pause :value [n1 n2]")
     });
@@ -119,6 +121,11 @@ pub(super) fn unready(length: i64) -> Run {
 }
 
 fn recoveries(rows: &mut Rows) {
+    // The node reports that it is ready, but is behind.
+    rows.limit(Bound::Recovery, Rule::LateRecovery, [4_900, 5_100], |delay| {
+        restart(Run::start()).lagging(10_000 + delay, "n1", true)
+    });
+
     let rule = Rule::LateRecovery;
     rows.limit(Bound::Recovery, rule, [4_900, 5_100], late_recovery);
     rows.limit(Excuse::RecoverySyncs, rule, [7_300, 7_500], |delay| late_recovery(delay).nemesis(1_000, SLOW_DISKS));
@@ -191,6 +198,10 @@ fn election(at: i64) -> Run {
 }
 
 fn elections(rows: &mut Rows) {
+    // A node that reports that it is not ready explains no election.
+    let unready = Run::start().poll(10_000, "n3", ":ready false");
+    rows.rule(Rule::Election, &unready, |run| run.poll(10_100, "n3", ":term 3"));
+
     let rule = Rule::Election;
     rows.limit(Bound::Settling, rule, [4_900, 5_100], |delay| restart(election(10_000 + delay)));
     rows.limit(Allowance::Reconnection, rule, [4_900, 5_100], |delay| restart(election(10_000 + delay)));

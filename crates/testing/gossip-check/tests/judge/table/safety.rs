@@ -5,7 +5,7 @@ use gossip_check::guarantees::Invariant;
 use gossip_check::judge::{RequiredEvent, Violation};
 use gossip_check::rules::Rule;
 
-use super::run::{LOCK, Run, recording};
+use super::run::{LOCK, MS, Run, recording};
 use super::{Rows, failed_rules};
 
 pub(super) fn add(rows: &mut Rows) {
@@ -47,8 +47,13 @@ fn beliefs(rows: &mut Rows) {
         overlap(Run::of(&LOCK)).nemesis(0, &format!("skew :value {{:n1 {{:rate-ppm {rate}}}}}"))
     });
 
-    let sections = Run::only(&LOCK, &["section"]);
-    rows.rule(Rule::OverlappingSection, &sections, |run| run.copy("section", 20_000, 20_000, ":fence 99"));
+    // The overlap is in nanoseconds.
+    rows.limit(Rule::OverlappingSection, Rule::OverlappingSection, [0, 1], |overlap| {
+        let handover = 20_000 * MS;
+        let first = format!(":fence 98 :entered {} :left {handover}", handover - MS);
+        let second = format!(":fence 99 :entered {} :left {}", handover - overlap, handover + MS);
+        Run::only(&LOCK, &["section"]).copy("section", 19_999, 20_000, &first).copy("section", 20_000, 20_001, &second)
+    });
 }
 
 /// The node n3 does not respond to its final read.

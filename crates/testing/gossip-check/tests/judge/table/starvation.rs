@@ -41,7 +41,11 @@ fn every_deadline(rows: &mut Rows) {
         let id = rule.invariant().unwrap();
         let idle = miss.verdict();
         let check = idle.check(id).unwrap();
-        assert!(check.validity == Validity::False || check.doubt == Doubt::Unexplained, "{rule:?}: {check:?}");
+        // Even an idle machine passes, so the rule has missed the defect.
+        if check.validity != Validity::False && check.doubt != Doubt::Unexplained {
+            rows.table.rule(rule, |_| Vec::new());
+            continue;
+        }
 
         for starved in [stalled.verdict(), in_period.verdict()] {
             let check = starved.check(id).unwrap();

@@ -145,6 +145,13 @@ fn late_responses(rows: &mut Rows<'_>) {
         let from = run.delay_response(delay);
         run.cut(Host::Worker(WORKER), run.leader, from..from + 1_000);
     });
+    // A node that only claims to lead hides no leader.
+    rows.limit(Exemption::HiddenLeader, rule, [2_950, 3_050], |run, delay| {
+        let from = run.delay_response(delay);
+        let follower = run.followers[0];
+        run.change(&[follower], from..Millis::MAX, |machine| machine.leads = true);
+        run.cut(Host::Worker(WORKER), follower, from..Millis::MAX);
+    });
     rows.limit(Excuse::RetryDelay, rule, [4_200, 4_300], |run, delay| {
         let from = run.delay_response(delay);
         run.change(&[run.leader], from..from + 1, |machine| machine.is_flooded = true);

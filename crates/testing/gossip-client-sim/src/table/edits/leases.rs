@@ -61,14 +61,15 @@ impl Run {
         self.hold().to
     }
 
-    /// Adds a waiter that came this long before one that got the lock. Returns when it came.
+    /// Keeps only a waiter that got the lock, and adds one that came this long before. Returns when that came.
     fn add_earlier_waiter(&mut self, time: Millis) -> Millis {
         let record = &mut self.evidence.record;
         let is_granted = |call: &LockCall| record.holds.iter().any(|hold| hold.lease.worker == call.holder);
         let granted = first(&mut record.lock_calls, is_granted).clone();
 
         let from = granted.from - time;
-        record.lock_calls.push(LockCall { holder: "earlier".into(), from, to: granted.to + 1_000, ..granted });
+        let earlier = LockCall { holder: "earlier".into(), from, to: granted.to + 1_000, ..granted.clone() };
+        record.lock_calls = vec![earlier, granted];
         from
     }
 }

@@ -26,14 +26,14 @@ impl Run {
         first(&mut self.evidence.record.stub_writes, |write| matches!(write.end, Some((_, Ok(())))))
     }
 
-    /// Lets a write through the leader fail at once, late in the appended steps. Returns that time.
+    /// Repeats a write through the leader, which fails at once, late in the appended steps. Returns that time.
     fn fail_write(&mut self, reason: &str, definite: bool) -> Millis {
         let at = self.later + 9_000;
         let error = ErrorDetail { definite, ..ErrorDetail::new(reason, "") };
         let node = self.leader;
 
-        let write = self.write();
-        *write = StubWrite { node, from: at, end: Some((at, Err(error))), ..*write };
+        let failed = StubWrite { node, from: at, end: Some((at, Err(error))), ..*self.write() };
+        self.evidence.record.stub_writes.push(failed);
         at
     }
 
@@ -89,11 +89,12 @@ fn failed_writes(rows: &mut Rows<'_>) {
         run.add_incident(failure - after_request, Incident::Transfer);
         run.stop_serving(failure..failure + 100);
     });
-    // The cluster does not recover from a restart.
-    rows.limit(Bound::Recovery, rule, [7_950, 8_050], |run, after_restart| {
-        let restart = run.fail_write("NOT_LEADER", false) - after_restart;
-        run.kill_followers(1, restart - 100..restart);
-        run.stop_serving(restart..Millis::MAX);
+    // The leader stops, and no other node takes over.
+    rows.limit(Bound::Recovery, rule, [7_950, 8_050], |run, after_stop| {
+        let stop = run.fail_write("NOT_LEADER", false) - after_stop;
+        run.stop_serving(stop..Millis::MAX);
+        run.change(&[run.leader], stop..Millis::MAX, |machine| machine.injected.steady_process = None);
+        run.evidence.record.stub_writes.last_mut().expect("the failed write").node = run.followers[0];
     });
 }
 
