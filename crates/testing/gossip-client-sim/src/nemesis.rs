@@ -17,6 +17,7 @@ use gossip_harness::schedule::{Action, FaultTarget, SlowNodes, node_name};
 use crate::scenario::{Extra, START, Scenario};
 use crate::world::findings::{Finding, count};
 use crate::world::hosts::{Host, WORKERS};
+use crate::world::incidents::Incident;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FIRST_PORT, HUNG_SYNC, Node};
 use crate::world::random::chance;
@@ -24,7 +25,6 @@ use crate::world::rare;
 use crate::world::rules::{Excuse, Rule};
 use crate::world::stress::{self, Stress};
 use crate::world::time::{Millis, NO_SKEW, NodeClock, TICK, is_paused, now, sleep, wait_for};
-use crate::world::timeline::Incident;
 
 /// How long a step waits for the cluster. Waiting delays the steps that end other faults.
 const STEP_TIMEOUT: Millis = 2_000;

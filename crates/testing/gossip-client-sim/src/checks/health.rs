@@ -9,10 +9,11 @@ use std::time::Duration;
 use gossip_check::bounds::{self, Bound, Faults};
 
 use crate::world::hosts::Host;
+use crate::world::incidents::Incident;
 use crate::world::nodes::Membership;
 use crate::world::rules::{Excuse, Exemption};
 use crate::world::time::{Millis, TICK, duration, millis};
-use crate::world::timeline::{Incident, Injected, Machine, Step};
+use crate::world::timeline::{Injected, Machine, Step};
 
 /// Some nodes, in ascending order.
 type Nodes = Vec<usize>;

@@ -23,10 +23,11 @@ use crate::record::{Content, ReadKind, Record};
 use crate::run::run;
 use crate::scenario::Extra;
 use crate::world::hosts::Host;
+use crate::world::incidents::Incident;
 use crate::world::rules::Rule;
 use crate::world::stress::{self, Stress};
 use crate::world::time::{Millis, TICK, sleep, wait_for};
-use crate::world::timeline::{Incident, Machine, Step};
+use crate::world::timeline::{Machine, Step};
 
 const NODES: [usize; 5] = [0, 1, 2, 3, 4];
 /// The load begins once the nodes' start excuses nothing more.

@@ -17,11 +17,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net;
 
 use super::hosts::Host;
+use super::incidents::Incident;
 use super::network::LINK_FAULTS;
 use super::random::index;
 use super::stress::Stress;
 use super::time::{Millis, now};
-use super::timeline::Incident;
 
 const SMALL_BUFFER: usize = 256;
 const SEGMENT: usize = 536;

@@ -1,6 +1,6 @@
 //! Collects each node's log and metrics.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::findings::{count, violation};
 use super::hosts::{self, Host};
 use super::rules::Rule;
 use super::time::{Millis, now};
-use super::{nodes, rare};
+use super::{nodes, rare, recovery};
 
 /// Counters, and the events that they show.
 const COUNTED: [(&str, &str); 2] =
@@ -20,7 +20,6 @@ const COUNTED: [(&str, &str); 2] =
 
 thread_local! {
     pub(crate) static LINES: RefCell<Vec<Line>> = RefCell::default();
-    static IS_DISCARDED: Cell<bool> = const { Cell::new(false) };
 }
 
 #[derive(Debug)]
@@ -40,20 +39,12 @@ pub(crate) fn install(level: LevelFilter) {
     COUNTED.iter().for_each(|(_, event)| count(event, 0));
 }
 
-/// Runs code of the product that is not part of the running node.
-pub(super) fn without_log<T>(work: impl FnOnce() -> T) -> T {
-    IS_DISCARDED.set(true);
-    let result = work();
-    IS_DISCARDED.set(false);
-    result
-}
-
 /// Receives one line in each write.
 struct NodeLog;
 
 impl io::Write for NodeLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Some((host, _)) = hosts::current().filter(|_| !IS_DISCARDED.get()) else { return Ok(bytes.len()) };
+        let Some((host, _)) = hosts::current().filter(|_| !recovery::IS_CHECKING.get()) else { return Ok(bytes.len()) };
         let text = String::from_utf8_lossy(bytes).trim().to_owned();
         let may_fail = |node| nodes::with(node, |node| node.may_fail());
         if text.starts_with("ERROR") && !hosts::current_node().is_none_or(may_fail) {

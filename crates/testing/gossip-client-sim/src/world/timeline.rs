@@ -1,32 +1,10 @@
 //! Records the injected faults of each step, and what the nodes report about themselves meanwhile.
 
-use std::cell::RefCell;
-
 use super::hosts::Host;
+use super::incidents::{INCIDENTS, Incident};
 use super::network::{LINK_FAULTS, Network};
 use super::nodes::{self, Membership};
 use super::time::{Millis, NO_SKEW, NodeClock, is_paused, now};
-
-thread_local! {
-    static INCIDENTS: RefCell<Vec<Incident>> = RefCell::default();
-}
-
-/// An injected event that has no end of its own.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Incident {
-    /// A connection between these hosts has died, or a client has used it for the first time since.
-    DeadConnection(Host, Host),
-    /// A connection between these hosts delivers nothing for this long.
-    Stall(Host, Host, Millis),
-    /// A request for a leadership transfer is on its way to the leader.
-    Transfer,
-}
-
-impl Incident {
-    pub(crate) fn record(self) {
-        INCIDENTS.with_borrow_mut(|incidents| incidents.push(self));
-    }
-}
 
 /// What the operator has done to one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]

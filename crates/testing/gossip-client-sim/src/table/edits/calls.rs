@@ -6,10 +6,10 @@ use gossip_client::Error;
 use super::{NODES, Rows, Run, error, first};
 use crate::record::{Call, CallEnd, Watch};
 use crate::world::hosts::Host;
+use crate::world::incidents::Incident;
 use crate::world::nodes::Membership;
 use crate::world::rules::{Excuse, Exemption, Rule};
 use crate::world::time::{Millis, duration};
-use crate::world::timeline::Incident;
 
 const WORKER: usize = 0;
 

@@ -8,10 +8,10 @@ use super::{NODES, Rows, Run, first};
 use crate::load::reads::read_backup;
 use crate::record::{Content, FLOODING_TENANT, Observed, Read, ReadKind, StubWrite};
 use crate::world::hosts::Host;
+use crate::world::incidents::Incident;
 use crate::world::log::Entry;
 use crate::world::rules::{Excuse, Exemption, Rule};
 use crate::world::time::{Millis, TICK};
-use crate::world::timeline::Incident;
 
 pub(super) fn add_rows(rows: &mut Rows<'_>) {
     writes(rows);
