@@ -1,5 +1,6 @@
 //! The phases of a seed: load under faults, recovery, and the checks of a cluster at rest.
 
+pub(crate) mod applications;
 pub(crate) mod experiments;
 pub(crate) mod replicas;
 
@@ -20,7 +21,7 @@ use tokio::task::JoinHandle;
 use crate::load::shared::Shared;
 use crate::load::{limits, pool, readers, stubs};
 use crate::nemesis::{Nemesis, members};
-use crate::scenario::{Extra, START};
+use crate::scenario::{Experiment, Extra, START};
 use crate::world::findings::{Checked, Finding, count, ensure, violation};
 use crate::world::hosts::Host;
 use crate::world::log::LOG;
@@ -70,7 +71,7 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     await_clients(&shared, || load.is_finished() && watcher.is_finished()).await?;
 
     // Waiting for the nodes' keepalive would double the cost of a seed, so only some do.
-    if shared.scenario.experiment.is_some() {
+    if shared.scenario.experiment.is_some_and(Experiment::needs_run) {
         await_keepalive().await?;
     }
     check_rest().await?;
@@ -78,7 +79,7 @@ pub(crate) async fn operate(shared: Rc<Shared>) -> Result<()> {
     duplicates.into_iter().for_each(|duplicate| violation(Rule::MemberListedTwice, duplicate));
 
     if let Some(experiment) = shared.scenario.experiment {
-        experiments::run(experiment).await?;
+        experiments::run(&shared, experiment).await?;
     }
     shared.is_complete.set(true);
     Ok(())

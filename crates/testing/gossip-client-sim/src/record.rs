@@ -17,7 +17,10 @@ pub(crate) const DEADLINE: Millis = 5_000;
 /// The tenant that exhausts the memory for requests.
 pub(crate) const FLOODING_TENANT: &str = "flood";
 
-/// The name under which a worker holds leases that the client library manages.
+/// Ends the name of each guard in the history.
+pub(crate) const SHARD_GUARD: &str = "-shard";
+
+/// The start of the names under which a worker holds leases that the client library manages.
 pub(crate) fn guard_name(worker: usize) -> String {
     format!("w{worker}-guard")
 }
@@ -28,6 +31,7 @@ pub(crate) struct Record {
     pub(crate) holds: Vec<Hold>,
     pub(crate) watches: Vec<Watch>,
     pub(crate) lock_calls: Vec<LockCall>,
+    pub(crate) denials: Vec<Denial>,
     pub(crate) stub_writes: Vec<StubWrite>,
     pub(crate) stub_watches: Vec<StubWatch>,
     pub(crate) overloads: Vec<Overload>,
@@ -124,6 +128,36 @@ pub(crate) struct LockCall {
     pub(crate) from: Millis,
     pub(crate) to: Millis,
     pub(crate) error: Option<Error>,
+}
+
+/// A call of the library has reported that it had no effect. Its op ids are not known to its caller.
+#[derive(Clone, Debug)]
+pub(crate) struct Denial {
+    pub(crate) host: Host,
+    pub(crate) at: Millis,
+    pub(crate) effect: Effect,
+    #[expect(dead_code, reason = "a violation prints it")]
+    pub(crate) result: String,
+}
+
+/// The effect of a call, which no other call has.
+#[derive(Clone, Debug)]
+pub(crate) enum Effect {
+    /// A lease for the holder with this name.
+    Grant(String),
+    /// A cursor with this token.
+    Save(LeaseRef, Vec<u8>),
+    Complete(LeaseRef),
+}
+
+impl Event for Denial {
+    fn start(&self) -> Millis {
+        self.at
+    }
+
+    fn host(&self) -> Host {
+        self.host
+    }
 }
 
 /// A write of a plain gRPC stub, which one node must serve or forward.

@@ -82,8 +82,18 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
         items.iter().map(|item| (item.start(), format!("{item:?}")))
     }
     let Outcome { description, evidence, traffic, .. } = outcome;
-    let Record { calls, holds, watches, lock_calls, stub_writes, stub_watches, overloads, reads, slow_streams } =
-        &evidence.record;
+    let Record {
+        calls,
+        holds,
+        watches,
+        lock_calls,
+        denials,
+        stub_writes,
+        stub_watches,
+        overloads,
+        reads,
+        slow_streams,
+    } = &evidence.record;
     let mut lines = vec![(0, description.clone())];
     for step in outcome.history.iter().filter(|op| !op.is_client()) {
         let error = step.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
@@ -99,6 +109,7 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
     lines.extend(events(holds));
     lines.extend(events(watches));
     lines.extend(events(lock_calls));
+    lines.extend(events(denials));
     lines.extend(events(stub_writes));
     lines.extend(events(stub_watches));
     lines.extend(events(overloads));

@@ -49,14 +49,25 @@ pub(crate) enum Extra {
 }
 
 /// A load that follows the others, on the recovered cluster.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Experiment {
     IdleElections,
     NarrowLink,
     SlowCommits,
     Outage,
+    RejectedTenant,
+    SavingItems,
+    LostResponses,
 }
 
+impl Experiment {
+    /// Whether it works on the common run of 80 shards.
+    pub(crate) fn needs_run(self) -> bool {
+        EXPERIMENTS.contains(&self)
+    }
+}
+
+/// Those that any seed can end with.
 const EXPERIMENTS: [Experiment; 4] =
     [Experiment::IdleElections, Experiment::NarrowLink, Experiment::SlowCommits, Experiment::Outage];
 
@@ -126,6 +137,14 @@ impl Scenario {
         // Disks that were low on space may still refuse the experiment's run.
         let has_experiment = random.chance(20) && nodes > 1 && extra != LowDisk;
         let experiment = has_experiment.then(|| *random.pick(&EXPERIMENTS));
+        let application = match extra {
+            // Only a small budget lets one caller overload its tenant.
+            Floods => Some(Experiment::RejectedTenant),
+            Pool => Some(Experiment::SavingItems),
+            Moves => Some(Experiment::LostResponses),
+            _ => None,
+        };
+        let experiment = experiment.or(application.filter(|_| random.chance(35)));
         let mutant = inputs.mutant.clone();
         Scenario {
             seed,

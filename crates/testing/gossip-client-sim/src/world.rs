@@ -4,6 +4,7 @@
 
 pub(crate) mod findings;
 pub(crate) mod hosts;
+pub(crate) mod incidents;
 pub(crate) mod libc;
 pub(crate) mod log;
 pub(crate) mod network;

@@ -11,7 +11,7 @@ use gossip_sim::convert;
 
 use super::evidence::Evidence;
 use super::outages::Conditions;
-use crate::record::{Call, CallEnd, Hold, Observed, RECORDED_TENANT, Read};
+use crate::record::{Call, CallEnd, Hold, Observed, RECORDED_TENANT, Read, SHARD_GUARD};
 use crate::world::findings::{Checked, Finding};
 use crate::world::hosts::Host;
 use crate::world::log::Attempts;
@@ -48,7 +48,7 @@ pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
         builder.invoke(received[0], command.op_id, &convert::request(command), 0);
     }
     record.reads.iter().for_each(|read| builder.add_read(read));
-    let of_guards = record.holds.iter().filter(|hold| hold.lease.worker.ends_with("-guard"));
+    let of_guards = record.holds.iter().filter(|hold| hold.lease.worker.ends_with(SHARD_GUARD));
     of_guards.for_each(|hold| builder.add_section(hold));
     builder.lines.sort_by_key(|line| line.time);
 
@@ -90,8 +90,10 @@ fn lacked_space(end: &CallEnd) -> bool {
 
 /// Whether a guard chooses the op id of this request.
 fn is_of_guard(command: &Command) -> bool {
-    matches!(command.op, Op::Acquire { .. } | Op::Claim { .. } | Op::Renew { .. } | Op::Release { .. })
-        && command.op.worker().is_some_and(|worker| worker.as_str().ends_with("-guard"))
+    matches!(
+        command.op,
+        Op::Acquire { .. } | Op::Claim { .. } | Op::Renew { .. } | Op::Release { .. } | Op::Complete { .. }
+    ) && command.op.worker().is_some_and(|worker| worker.as_str().ends_with(SHARD_GUARD))
 }
 
 impl Builder {

@@ -5,7 +5,7 @@ use gossip_core::coordination::{Answer, Op};
 
 use super::evidence::{Evidence, for_each, two_attempts, write_bound};
 use super::outages::{Conditions, Outages};
-use crate::record::{Hold, HoldEnd, guard_name};
+use crate::record::{Effect, Hold, HoldEnd, guard_name};
 use crate::world::findings::{Checked, count, ensure};
 use crate::world::hosts::{Host, WORKERS};
 use crate::world::log::{Entry, Log};
@@ -85,6 +85,24 @@ fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, end, .. }: &Evid
         }
         HoldEnd::GivenUp | HoldEnd::Completed | HoldEnd::LeftToExpire(_) => Ok(()),
     }
+}
+
+/// A call that has reported no effect has none, however many requests it made.
+pub(super) fn check_denials(evidence: &Evidence, _: &Conditions<'_>) -> Checked {
+    count("definite errors of guards and items", evidence.record.denials.len());
+    for_each(&evidence.record.denials, |denial| {
+        let effects_of = |lease| entries_of(lease, &evidence.log).into_iter().filter(|entry| entry.took_effect);
+        let found = match &denial.effect {
+            Effect::Grant(holder) => {
+                evidence.grants().find(|(_, grant)| grant.worker.as_str() == holder).map(|(entry, _)| entry)
+            }
+            Effect::Save(lease, token) => effects_of(lease)
+                .find(|entry| matches!(&entry.command.op, Op::Checkpoint { cursor, .. } if cursor.token[..] == *token)),
+            Effect::Complete(lease) => effects_of(lease).find(|entry| matches!(entry.command.op, Op::Complete { .. })),
+        };
+        let effect_at = found.map(|entry| entry.at);
+        ensure(effect_at.is_none(), Rule::DeniedEffect, || format!("it took effect at {effect_at:?} ms"))
+    })
 }
 
 /// While the cluster serves, no lease stays without a holder for long, even if its call was cancelled or had failed.

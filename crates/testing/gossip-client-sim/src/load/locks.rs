@@ -5,7 +5,7 @@ use gossip_client::{Client, LeaseOptions, Options};
 use tokio::time::timeout;
 
 use super::calls::{Caller, NEVER, call_timeout};
-use crate::record::{HoldEnd, LockCall, guard_name};
+use crate::record::{Effect, HoldEnd, LockCall, guard_name};
 use crate::world::random::{chance, pick, within};
 use crate::world::stress::Stress;
 use crate::world::time::{Millis, duration, now, sleep};
@@ -44,7 +44,8 @@ async fn call_impatiently(caller: &Caller) {
     for round in (0..).take_while(|_| Stress::ImpatientCalls.is_on()) {
         Stress::ImpatientCalls.count(1);
         let holder = format!("{}-impatient-{round}", guard_name(caller.worker));
-        let _ = client.lock_with("impatient", &holder, LeaseOptions::default()).await;
+        let outcome = client.lock_with("impatient", &holder, LeaseOptions::default()).await.map(drop);
+        caller.shared.record_error(&outcome, Effect::Grant(holder));
         caller.shared.rest(within(10, 2_000)).await;
     }
 }
@@ -63,6 +64,7 @@ async fn use_lock(caller: &Caller, holder: String) {
     let outcome = caller.shared.until_over(timeout(call_timeout(), call)).await.and_then(Result::ok);
     let granted = now();
     let error = outcome.as_ref().and_then(|result| result.as_ref().err()).cloned();
+    outcome.iter().for_each(|outcome| caller.shared.record_error(outcome, Effect::Grant(holder.clone())));
     let call = LockCall { worker: caller.worker, lock, holder, from, to: granted, error };
     caller.shared.record.borrow_mut().lock_calls.push(call);
     let Some(Ok(guard)) = outcome else { return };

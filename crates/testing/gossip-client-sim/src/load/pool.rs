@@ -5,10 +5,10 @@ use gossip_client::{Item, LeaseOptions, PoolOptions, Reason};
 
 use super::calls::Caller;
 use super::shared::Shared;
-use crate::record::{HoldEnd, guard_name};
+use crate::record::{Effect, HoldEnd, guard_name};
 use crate::scenario::Extra;
 use crate::world::findings::{count, violation};
-use crate::world::random::pick;
+use crate::world::random::{pick, within};
 use crate::world::rules::{Excuse, Rule};
 use crate::world::time::{Millis, duration, now, sleep, wait_for};
 
@@ -47,7 +47,12 @@ async fn own(caller: &Caller, item: Item, length: Millis) {
         } else {
             caller.shared.working_items.borrow_mut().insert(key.clone());
         }
-        std::future::pending().await
+        loop {
+            caller.shared.rest(within(10, length)).await;
+            let cursor = now().to_be_bytes();
+            let outcome = item.save(cursor).await;
+            caller.shared.record_error(&outcome, Effect::Save(item.guard().lease().clone(), cursor.into()));
+        }
     };
     tokio::select! {
         biased;

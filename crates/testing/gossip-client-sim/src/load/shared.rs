@@ -4,12 +4,13 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use gossip_client::{Error, LeaseGuard};
 use gossip_harness::recorder::Recorder;
 use tokio::sync::watch;
 
-use crate::record::Record;
+use crate::record::{Denial, Effect, Record};
 use crate::scenario::Scenario;
-use crate::world::hosts::WORKERS;
+use crate::world::hosts::{self, WORKERS};
 use crate::world::network::LINK_FAULTS;
 use crate::world::stress::Stress;
 use crate::world::time::{Millis, now, sleep, wait_for};
@@ -54,6 +55,26 @@ impl Shared {
             current_run: RefCell::default(),
             working_items: RefCell::default(),
         }
+    }
+
+    /// Records a definite error of a call that would have had this effect.
+    pub(crate) fn record_error<T>(&self, outcome: &Result<T, Error>, effect: Effect) {
+        if let Some(error) = outcome.as_ref().err().filter(|error| error.definite) {
+            self.record_denial(error.to_string(), effect);
+        }
+    }
+
+    pub(crate) fn record_finish(&self, guard: &LeaseGuard, outcome: &Result<bool, Error>) {
+        let effect = Effect::Complete(guard.lease().clone());
+        match outcome {
+            Ok(false) => self.record_denial("the lease was lost first".into(), effect),
+            outcome => self.record_error(outcome, effect),
+        }
+    }
+
+    fn record_denial(&self, result: String, effect: Effect) {
+        let (host, _) = hosts::current().expect("a client is running");
+        self.record.borrow_mut().denials.push(Denial { host, at: now(), effect, result });
     }
 
     pub(super) fn is_over(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use gossip_check::service::{Mutation, Root, Write};
-use gossip_client::{Client, Cursor, Grant, LeaseGuard, LeaseOptions, Options, ShardSpec};
+use gossip_client::{Client, Cursor, Finish, Grant, LeaseGuard, LeaseOptions, Options, ShardSpec};
 use gossip_harness::schedule::Action;
 use gossip_harness::workload::answers::{cursor, range};
 use tokio::time::timeout;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::calls::{Caller, NEVER, call_timeout, write};
 use super::shared::Shared;
 use super::{locks, pool, reads};
-use crate::record::{DEADLINE, HoldEnd, Watch, guard_name};
+use crate::record::{DEADLINE, Effect, HoldEnd, SHARD_GUARD, Watch, guard_name};
 use crate::scenario::START;
 use crate::world::hosts::Host;
 use crate::world::random::{chance, index, pick, within};
@@ -120,8 +120,8 @@ impl Worker {
     }
 
     async fn hold_guard(&self, run: &str) {
-        let Caller { worker, client, .. } = &self.caller;
-        let name = guard_name(*worker);
+        let Caller { worker, client, shared, .. } = &self.caller;
+        let name = format!("{}-{}{SHARD_GUARD}", guard_name(*worker), now());
         let length = pick(&LEASES);
         let options = LeaseOptions { wait: duration(pick(&WAITS)), ..LeaseOptions::lease(duration(length)) };
 
@@ -132,7 +132,9 @@ impl Worker {
                 LeaseGuard::acquire(client, run, &shard_name(run, index(SHARDS)), &name, options).await
             }
         };
-        let Ok(Ok(guard)) = timeout(call_timeout(), take).await else { return };
+        let Ok(outcome) = timeout(call_timeout(), take).await else { return };
+        shared.record_error(&outcome, Effect::Grant(name));
+        let Ok(guard) = outcome else { return };
 
         let from = now();
         let checkpoints = async {
@@ -151,8 +153,12 @@ impl Worker {
         let mut end = lost.map_or(HoldEnd::GivenUp, HoldEnd::Lost);
         if end == HoldEnd::GivenUp && chance(5) {
             end = HoldEnd::Completed;
-            let mutation = write(guard.lease(), Write::Complete(None));
-            let _ = self.caller.call(run, mutation, async |op| guard.complete(op, None).await).await;
+            if chance(50) {
+                shared.record_finish(&guard, &guard.finish(Finish::Complete).await);
+            } else {
+                let mutation = write(guard.lease(), Write::Complete(None));
+                let _ = self.caller.call(run, mutation, async |op| guard.complete(op, None).await).await;
+            }
         } else if end == HoldEnd::GivenUp && chance(50) {
             // Another task shares the guard, and works until it is told to stop.
             let other_task = async {

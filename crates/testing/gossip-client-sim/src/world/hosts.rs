@@ -49,7 +49,7 @@ impl Host {
 }
 
 /// The running host, and the start of the run on its clock. `None` between two steps of the simulation.
-pub(super) fn current() -> Option<(Host, Instant)> {
+pub(crate) fn current() -> Option<(Host, Instant)> {
     let running = Handle::try_current().ok()?.id();
     RUNTIMES.with(|runtimes| {
         // The allocator may read the clock while a host is being added.

@@ -23,7 +23,7 @@ pub(crate) struct LinkFaults {
     pub(crate) peers: BTreeMap<(usize, usize), LinkFault>,
     /// The bytes per second of every link between nodes.
     pub(crate) bandwidth: Option<u64>,
-    /// The bytes per second from the operator to each node.
+    /// The bytes per second from the operator to all nodes together.
     pub(crate) operator_bandwidth: Option<u64>,
     /// By node.
     pub(crate) clients: BTreeMap<usize, ClientFault>,
@@ -73,13 +73,16 @@ struct Link {
 }
 
 impl Link {
-    fn send(&mut self, now: u64, bytes: usize) {
+    /// Returns the time of the packet's arrival.
+    fn send(&mut self, now: u64, bytes: usize) -> u64 {
         let previous = self.arrivals.back().map_or(now, |arrival| now.max(*arrival));
-        self.arrivals.push_back(match self.fault {
+        let arrival = match self.fault {
             Some(LinkFault::Delay { millis }) => previous.max(now + millis * 1_000),
             Some(LinkFault::Throttle { bytes_per_second }) => previous + bytes as u64 * 1_000_000 / bytes_per_second,
             _ => previous,
-        });
+        };
+        self.arrivals.push_back(arrival);
+        arrival
     }
 
     fn set_fault(&mut self, fault: Option<LinkFault>) {
@@ -99,6 +102,8 @@ impl Link {
 pub(crate) struct Network {
     hosts: BTreeMap<IpAddr, Host>,
     links: BTreeMap<(Host, Host), Link>,
+    /// When the operator's narrow link has sent its last packet, in microseconds.
+    uplink_free_at: u64,
     traffic: DefaultHasher,
 }
 
@@ -114,7 +119,7 @@ impl Network {
                 links.insert((other, node), Link::default());
             }
         }
-        Network { hosts, links, traffic: DefaultHasher::new() }
+        Network { hosts, links, uplink_free_at: 0, traffic: DefaultHasher::new() }
     }
 
     /// Lets the packets arrive that are due.
@@ -133,7 +138,11 @@ impl Network {
                 if link.visited == link.arrivals.len() {
                     let data = payload(packet.protocol());
                     (now, from, to, data).hash(&mut self.traffic);
-                    link.send(micros, data.len());
+                    if ends.0 == Host::Operator && matches!(link.fault, Some(LinkFault::Throttle { .. })) {
+                        self.uplink_free_at = link.send(micros.max(self.uplink_free_at), data.len());
+                    } else {
+                        link.send(micros, data.len());
+                    }
                 }
                 if link.visited == 0 && link.arrivals[0] <= micros && !link.is_cut() {
                     link.arrivals.pop_front();

@@ -50,7 +50,7 @@ rules! {
     Guarantee(G1) => [MemberListedTwice];
     Guarantee(A1) => [LateResponse, LateRead];
     Guarantee(A3) => [WaitEndsEarly, LateChange, LateEndOfWatch];
-    Own("call") => [ForeignResponse, CallOutlastsDeadline, CallGivesUpEarly, LongRetryDelay, UnfoundedDefiniteError];
+    Own("call") => [ForeignResponse, CallOutlastsDeadline, CallGivesUpEarly, LongRetryDelay, UnfoundedDefiniteError, DeniedEffect];
     Own("watch") => [WatchGoesBack, WatchMissesChange, WatchFails];
     Own("guard") => [
         GuardStartsExpired,
@@ -74,7 +74,7 @@ rules! {
         RetriesOnNarrowLink,
         RetriesWithoutLeader,
     ];
-    Own("overload") => [LeasesLost];
+    Own("overload") => [LeasesLost, OtherTenantLosesLease, SavingItemsStop];
     Own("idle") => [LeaseNeverExpires];
     Own("disk") => [RefusedDespiteSpace, AcceptedWithoutSpace];
     Own("memory") => [BudgetExceeded];

@@ -1,17 +1,19 @@
 //! The rows of guards and locks.
 
 use gossip_client::Lost;
-use gossip_core::coordination::{Answer, Op};
+use gossip_core::coordination::{Answer, Cursor, Op};
 
 use super::{NODES, Rows, Run, error, first};
 use crate::checks::leases::entries_of;
-use crate::record::{Hold, HoldEnd, LockCall};
+use crate::record::{Denial, Effect, Hold, HoldEnd, LockCall};
+use crate::world::hosts::Host;
 use crate::world::log::Entry;
 use crate::world::rules::{Excuse, Exemption, Rule};
 use crate::world::time::{Millis, TICK};
 
 pub(super) fn add_rows(rows: &mut Rows<'_>) {
     guards(rows);
+    denials(rows);
     orphans(rows);
     locks(rows);
 }
@@ -117,6 +119,35 @@ fn guards(rows: &mut Rows<'_>) {
         let to = hold.to;
         run.kill_followers(3, to - outage..to);
     });
+}
+
+fn denials(rows: &mut Rows<'_>) {
+    let deny = |run: &mut Run, effect| {
+        let denial = Denial { host: Host::Operator, at: run.later, effect, result: String::new() };
+        run.evidence.record.denials.push(denial);
+    };
+    rows.rule(Rule::DeniedEffect, |run| {
+        let holder = run.hold().lease.worker.clone();
+        deny(run, Effect::Grant(holder));
+    });
+
+    // The lease's release becomes another write. In the control, that is a retry without an effect.
+    for is_save in [false, true] {
+        rows.exact(Rule::DeniedEffect, [0, 1], |run, effects| {
+            let (_, release) = run.select_hold();
+            let write = run.add_renewal(release, run.later);
+            let lease = write.command.op.lease().expect("a renewal names its lease").clone();
+            write.took_effect = effects > 0;
+            write.command.op = if is_save {
+                Op::Checkpoint { lease, cursor: Cursor { key: [].into(), token: [7].into() } }
+            } else {
+                Op::Complete { lease, cursor: None }
+            };
+
+            let lease = run.hold().lease.clone();
+            deny(run, if is_save { Effect::Save(lease, vec![7]) } else { Effect::Complete(lease) });
+        });
+    }
 }
 
 fn orphans(rows: &mut Rows<'_>) {

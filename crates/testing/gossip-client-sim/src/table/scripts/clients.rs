@@ -9,7 +9,7 @@ use tokio::task::spawn_local;
 use super::{Cluster, ONE_NODE, Rows, Setup, after, pause};
 use crate::lifecycle::gossipctl;
 use crate::load::pool;
-use crate::operator::{await_clients, check_rest, connect_workers, experiments, operate};
+use crate::operator::{applications, await_clients, check_rest, connect_workers, experiments, operate};
 use crate::scenario::{Experiment, Extra};
 use crate::world::hosts::Host;
 use crate::world::log::LOG;
@@ -150,7 +150,7 @@ fn rest(rows: &mut Rows<'_>) {
 }
 
 /// Runs an experiment. Just before its first count of this length ends, that count is raised to `total`.
-async fn with_requests(experiment: Experiment, length: Millis, total: u64) -> Result<()> {
+async fn with_requests(cluster: &Cluster, experiment: Experiment, length: Millis, total: u64) -> Result<()> {
     spawn_local(async move {
         let message = format!("counts the requests for {length} ms");
         let start = || LINES.with_borrow(|lines| Some(lines.iter().find(|line| line.text.ends_with(&message))?.at));
@@ -164,49 +164,64 @@ async fn with_requests(experiment: Experiment, length: Millis, total: u64) -> Re
             attempts.received.extend(vec![now(); missing]);
         });
     });
-    experiments::run(experiment).await
+    experiments::run(&cluster.shared, experiment).await
 }
 
-/// Each experiment has 80 leases.
+/// Runs an experiment. Once it has its leases, the nodes pause for this time.
+async fn with_pause(cluster: &Cluster, experiment: Experiment, length: Millis) -> Result<()> {
+    spawn_local(async move {
+        sleep(1_500).await;
+        pause(nodes::all(), length).await;
+    });
+    experiments::run(&cluster.shared, experiment).await
+}
+
+/// The experiments that count requests have 80 leases.
 fn experiments(rows: &mut Rows<'_>) {
     rows.with(ONE_NODE).limit(
         Excuse::RequestsAfterFault,
         Rule::RetriesAfterFault,
         [155, 165],
-        async |_: &Cluster, total| with_requests(Experiment::NarrowLink, 4_000, total).await,
+        async |cluster: &Cluster, total| with_requests(cluster, Experiment::NarrowLink, 4_000, total).await,
     );
     // The leader is among the nodes that stop.
     rows.limit(Excuse::RequestsAfterElection, Rule::RetriesAfterFault, [235, 245], async |cluster: &Cluster, total| {
         cluster.client.transfer_leader(Some(&node_name(1))).await?;
-        with_requests(Experiment::Outage, 4_000, total).await
+        with_requests(cluster, Experiment::Outage, 4_000, total).await
     });
     rows.with(ONE_NODE).limit(
         Excuse::RepeatedRenewals,
         Rule::RetriesOnNarrowLink,
         [295, 305],
-        async |_: &Cluster, total| with_requests(Experiment::NarrowLink, 12_000, total).await,
+        async |cluster: &Cluster, total| with_requests(cluster, Experiment::NarrowLink, 12_000, total).await,
     );
-    rows.limit(Excuse::RequestsWithoutLeader, Rule::RetriesWithoutLeader, [55, 65], async |_: &Cluster, total| {
-        with_requests(Experiment::Outage, 1_000, total).await
-    });
+    rows.limit(
+        Excuse::RequestsWithoutLeader,
+        Rule::RetriesWithoutLeader,
+        [55, 65],
+        async |cluster: &Cluster, total| with_requests(cluster, Experiment::Outage, 1_000, total).await,
+    );
 
-    rows.with(ONE_NODE).rule(Rule::LeasesLost, async |_: &Cluster, has_defect| {
-        spawn_local(async move {
-            sleep(1_000).await;
-            pause(nodes::all(), 12_000 * has_defect).await;
-        });
-        experiments::run(Experiment::SlowCommits).await
+    rows.with(ONE_NODE).rule(Rule::LeasesLost, async |cluster: &Cluster, has_defect| {
+        with_pause(cluster, Experiment::SlowCommits, 12_000 * has_defect).await
+    });
+    rows.with(ONE_NODE).rule(Rule::SavingItemsStop, async |cluster: &Cluster, has_defect| {
+        with_pause(cluster, Experiment::SavingItems, 12_000 * has_defect).await
+    });
+    let small_budget = Setup { extra: Extra::Floods, ..ONE_NODE };
+    rows.with(small_budget).rule(Rule::OtherTenantLosesLease, async |cluster: &Cluster, has_defect| {
+        with_pause(cluster, Experiment::RejectedTenant, 6_000 * has_defect).await
     });
 
     // The dead holder renews once more, after 1 s.
     rows.limit(Rule::LeaseNeverExpires, Rule::LeaseNeverExpires, [9_000, 12_000], async |cluster: &Cluster, length| {
-        let client = cluster.client.for_tenant(experiments::RUN);
+        let client = cluster.client.for_tenant(applications::RUN);
         spawn_local(async move {
             sleep(1_000).await;
-            let shard = client.get_shard(experiments::RUN, "s0", Consistency::Linearizable).await?.value;
+            let shard = client.get_shard(applications::RUN, "s0", Consistency::Linearizable).await?.value;
             let lease = LeaseRef { shard: shard.shard, worker: "dead".into(), fence: shard.fence };
-            client.renew(client.op_id(), experiments::RUN, &lease, duration(length)).await
+            client.renew(client.op_id(), applications::RUN, &lease, duration(length)).await
         });
-        experiments::run(Experiment::IdleElections).await
+        experiments::run(&cluster.shared, Experiment::IdleElections).await
     });
 }
