@@ -16,7 +16,7 @@ pub const UNREACHABLE: &str = "UNREACHABLE";
 pub const DEADLINE: &str = "DEADLINE";
 /// The connection broke, or the response did not come from gossip-rs.
 pub const TRANSPORT: &str = "TRANSPORT";
-/// The guard had already lost the lease, so no request was sent.
+/// The guard has lost the lease, so no further request was sent.
 pub const LEASE_LOST: &str = "LEASE_LOST";
 
 /// A failed call.
@@ -28,7 +28,8 @@ pub struct Error {
     /// The machine-readable reason, for example `LEASE_HELD`.
     pub reason: String,
     /// If `true`, no attempt of this call has changed anything, and none will. If `false`, the call may have taken
-    /// effect, or still may. Repeat it with the same op id to find out.
+    /// effect, or still may. Repeat it with the same op id to find out. [`Client::work`](crate::Client::work) and
+    /// [`Client::work_pool`](crate::Client::work_pool) return the error of their last step.
     pub definite: bool,
     /// How long to wait before retrying, if the service suggested a delay.
     pub retry_after: Option<Duration>,
@@ -42,6 +43,11 @@ impl Error {
     /// An error raised by the client itself.
     pub(crate) fn own(reason: &str, definite: bool, message: impl Into<String>) -> Self {
         Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message: message.into() }
+    }
+
+    /// The error of a call whose earlier steps may have had an effect.
+    pub(crate) fn indefinite_if(self, may_have_effect: bool) -> Self {
+        Error { definite: self.definite && !may_have_effect, ..self }
     }
 
     /// Converts the status of a failed call to `address`.

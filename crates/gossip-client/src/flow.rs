@@ -1,4 +1,4 @@
-//! Flow control for the calls that request, renew and release a client's leases. Each attempt waits for the window.
+//! Flow control for the calls that the library makes by itself, or under a guard. Each attempt waits for the window.
 
 mod window;
 
@@ -9,10 +9,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use gossip_proto::errors::Again;
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::window::Class;
 use self::window::{CallId, Window};
+pub(crate) use self::window::{Class, Group};
+use crate::error::Error;
+use crate::reason::Reason;
 
 /// A waiter without a response for this long is assumed to be in the node's queue.
 const TIME_TO_QUEUE: Duration = Duration::from_millis(100);
@@ -32,7 +35,7 @@ struct State {
 pub(crate) enum Admission {
     /// The application limits the calls that it makes itself.
     Unlimited,
-    Queued(Class),
+    Queued(Group),
     /// The client is for one call, which has been admitted.
     Admitted(Arc<Ticket>),
 }
@@ -46,8 +49,8 @@ pub(crate) struct Ticket {
 
 impl Flow {
     /// Queues a call whose response is needed within this time.
-    pub(crate) fn enter(&self, class: Class, time_left: Duration) -> Arc<Ticket> {
-        let call = self.update(|state, now| state.window.add(class, now + time_left));
+    pub(crate) fn enter(&self, group: Group, time_left: Duration) -> Arc<Ticket> {
+        let call = self.update(|state, now| state.window.add(group, now + time_left));
         Arc::new(Ticket { flow: self.clone(), call })
     }
 
@@ -101,12 +104,22 @@ impl Ticket {
         self.flow.update(|state, _| state.window.least_timeout(self.class()))
     }
 
+    /// Whether the node may queue the next attempt. Otherwise the call polls.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.class() == Class::Waiter && self.flow.update(|state, _| state.window.has_streams_for_all())
+    }
+
     pub(crate) fn answered(&self) {
         self.flow.update(|state, now| state.window.answered(self.call, now));
     }
 
-    pub(crate) fn failed(&self) {
-        self.flow.update(|state, now| state.window.failed(self.call, now));
+    /// Records an error after which the call pauses. A node's rejection concerns only the call's own group.
+    pub(crate) fn failed(&self, error: &Error) {
+        self.flow.update(|state, now| match (error.again(), error.kind()) {
+            (Again::AtLeader | Again::Elsewhere, _) => state.window.failed(self.call, now),
+            (_, Reason::LeaseHeld | Reason::NoShardFree) => state.window.responded(self.call, false),
+            _ => state.window.responded(self.call, true),
+        });
     }
 
     pub(crate) fn requeue(&self) {

@@ -96,10 +96,6 @@ impl Follower {
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("authorization", token.fresh());
-        }
-        request
+        Token::request(self.token.as_ref(), message)
     }
 }

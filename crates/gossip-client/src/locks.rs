@@ -103,6 +103,7 @@ impl Client {
     ) -> Result<LeaseGuard, Error> {
         let total_wait = options.wait.min(LONGEST_WAIT);
         let end = Instant::now() + total_wait;
+        let mut was_granted = false;
         loop {
             let source = Source::Lock { name: name.into(), worker: worker.into(), total_wait };
             let wait = end.saturating_duration_since(Instant::now());
@@ -110,8 +111,11 @@ impl Client {
             match LeaseGuard::obtain(self, request).await {
                 // The lock was granted just before an outage, or has expired since.
                 Err(NoGuard::NotRenewed(error))
-                    if (error.is_lease_lost() || error.is_passing()) && Instant::now() < end => {}
-                outcome => return Ok(outcome?),
+                    if (error.is_lease_lost() || error.is_passing()) && Instant::now() < end =>
+                {
+                    was_granted = true;
+                }
+                outcome => return outcome.map_err(|failure| Error::from(failure).indefinite_if(was_granted)),
             }
         }
     }

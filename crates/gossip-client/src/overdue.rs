@@ -25,6 +25,8 @@ const LEAST_GRACE: Duration = Duration::from_millis(100);
 pub(crate) struct Overdue<L> {
     /// Each attempt, with the time at which it left the service's queue at the latest.
     attempts: Vec<(Instant, L)>,
+    /// How long after that time an attempt keeps its place.
+    lifetime: Duration,
     /// Whether an attempt that is no longer awaited may have taken effect.
     has_lost_one: bool,
     /// The first permanent rejection, and until when the other attempts are awaited.
@@ -32,12 +34,17 @@ pub(crate) struct Overdue<L> {
 }
 
 impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
-    pub(crate) fn new() -> Self {
-        Overdue { attempts: Vec::new(), has_lost_one: false, rejection: None }
+    pub(crate) fn new(lifetime: Duration) -> Self {
+        Overdue { attempts: Vec::new(), lifetime, has_lost_one: false, rejection: None }
     }
 
     /// Records a failed attempt. `late` is its response, if that may still arrive.
     pub(crate) fn record(&mut self, dequeued: Instant, error: &Error, late: Option<L>) {
+        if late.is_some() && self.attempts.first().is_some_and(|(oldest, _)| oldest.elapsed() > self.lifetime) {
+            self.attempts.remove(0);
+            self.has_lost_one = true;
+        }
+
         match late {
             Some(late) if self.attempts.len() < MOST_OVERDUE => self.attempts.push((dequeued, late)),
             _ => self.has_lost_one |= !error.definite,
@@ -52,6 +59,12 @@ impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
     /// The first permanent rejection, and until when another attempt is likely to get its response.
     pub(crate) fn rejection(&self) -> Option<&(Error, Instant)> {
         self.rejection.as_ref()
+    }
+
+    /// Whether a rejection ends the call. One that the call continues after is forgotten.
+    pub(crate) fn has_final_rejection(&mut self, continues_after: impl FnOnce(&Error) -> bool) -> bool {
+        self.rejection.take_if(|(rejection, _)| continues_after(rejection));
+        self.rejection.is_some()
     }
 
     /// Whether no attempt has taken effect, and none will.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use gossip_tls::MAX_TOKEN_BYTES;
+use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::error::Error;
@@ -31,8 +32,16 @@ impl Token {
         Ok(Token(Arc::new(Inner { file, state })))
     }
 
-    /// The value of the `authorization` header.
-    pub(crate) fn fresh(&self) -> MetadataValue<Ascii> {
+    /// A request with the `authorization` header, if the client has a token.
+    pub(crate) fn request<T>(token: Option<&Token>, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(token) = token {
+            request.metadata_mut().insert("authorization", token.fresh());
+        }
+        request
+    }
+
+    fn fresh(&self) -> MetadataValue<Ascii> {
         let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (value, looked) = &mut *state;
         if looked.is_none_or(|at| at.elapsed() >= LOOK) {

@@ -9,20 +9,14 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use gossip_proto::errors::ErrorDetail;
-use tokio::time::sleep;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::bytes_codec;
 use crate::client::Client;
 use crate::error::Error;
-use crate::reason::Reason;
 use crate::retry::Kind;
 use crate::rpc::{AnyResponse, DynRpc, Pipelined, Rpc};
-
-/// A new cluster starts at level 0, and raises it within moments. A call that needs the level is retried for 2 s.
-const LEVEL_RETRIES: u32 = 10;
-const LEVEL_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Client {
     /// Calls an RPC, with retries.
@@ -50,18 +44,9 @@ impl Client {
         rpc: &'a dyn DynRpc,
     ) -> Pin<Box<dyn Future<Output = Result<AnyResponse, Error>> + Send + 'a>> {
         Box::pin(async move {
-            let mut retries = rpc.required_level().map_or(0, |_| self.options().retries.min(LEVEL_RETRIES));
-            loop {
-                let pipelined = Pipelined { rpc, response: |rpc, answer| rpc.pipelined_response(answer) };
-                match self
-                    .call_piped(kind, wait, Some(pipelined), move |channel, request| send(rpc, channel, request))
-                    .await
-                {
-                    Err(error) if retries > 0 && error.definite && error.kind() == Reason::LevelTooLow => retries -= 1,
-                    outcome => return Ok(outcome?.0),
-                }
-                sleep(LEVEL_RETRY_DELAY).await;
-            }
+            let pipelined = Pipelined { rpc, response: |rpc, answer| rpc.pipelined_response(answer) };
+            let send = move |channel, request| send(rpc, channel, request);
+            Ok(self.call_piped(kind, wait, Some(pipelined), send).await?.0)
         })
     }
 }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use gossip_proto::errors::Again;
 use tokio::time::sleep;
 
 use crate::backlog::Backlog;
 use crate::client::Client;
 use crate::error::Error;
+use crate::flow::Class;
 use crate::guard::{Finish, LeaseGuard, LeaseOptions, Lost};
 use crate::types::{Consistency, Cursor, Range};
 
@@ -100,15 +100,12 @@ impl Client {
         while let Some(guard) = LeaseGuard::next(self, run, worker, options).await? {
             // The check follows the first claim, which waits through outages.
             if !is_checked {
-                match self.refuse_job(run).await {
+                match refuse_job(&guard).await {
                     Ok(()) => is_checked = true,
+                    Err(_) if guard.check().is_err() => {}
                     Err(error) => {
                         let _ = guard.release().await;
-                        if !error.is_passing() {
-                            return Err(error);
-                        }
-                        sleep(AFTER_RELEASE).await;
-                        continue;
+                        return Err(error);
                     }
                 }
                 // The check may have outlasted the lease.
@@ -127,13 +124,15 @@ impl Client {
         }
         Ok(worked)
     }
+}
 
-    async fn refuse_job(&self, run: &str) -> Result<(), Error> {
-        if !self.get_run(run, Consistency::Linearizable).await?.value.metadata.starts_with(JOB_PREFIX) {
-            return Ok(());
-        }
-        Err(Error::own("WRONG_RUN_KIND", true, format!("{run} is a job: run its items with `gossipctl work`")))
+async fn refuse_job(guard: &LeaseGuard) -> Result<(), Error> {
+    let run = guard.run();
+    let read = guard.while_held(Class::Read)?.get_run(run, Consistency::Linearizable).await?;
+    if !read.value.metadata.starts_with(JOB_PREFIX) {
+        return Ok(());
     }
+    Err(Error::own("WRONG_RUN_KIND", true, format!("{run} is a job: run its items with `gossipctl work`")))
 }
 
 /// How the work on a shard ended.
@@ -277,7 +276,11 @@ impl Shard {
             }
             Err(failure) => (Finish::Park(with_causes(&*failure)), End::Parked),
         };
-        Ok(if guard.finish(finish).await? { end } else { End::Left })
+        match guard.finish(finish).await {
+            Ok(true) => Ok(end),
+            Err(error) if guard.check().is_ok() => Err(error),
+            _ => Ok(End::Left),
+        }
     }
 }
 
@@ -306,7 +309,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> Failure {
 /// Whether the cause is a transient client error, rather than a problem with the shard.
 fn is_transient(failure: &(dyn std::error::Error + 'static)) -> bool {
     let causes = successors(Some(failure), |error| error.source());
-    causes.filter_map(|error| error.downcast_ref::<Error>()).any(|error| error.again() != Again::No)
+    causes.filter_map(|error| error.downcast_ref::<Error>()).any(Error::is_passing)
 }
 
 fn with_causes(failure: &(dyn std::error::Error + 'static)) -> String {

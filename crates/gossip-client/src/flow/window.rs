@@ -1,4 +1,4 @@
-//! Decides which background call may send its next attempt. This is a pure state machine.
+//! Decides which call may send its next attempt. This is a pure state machine.
 //!
 //! A slow link needs few calls in flight, and a slow disk needs many. So the window estimates the time that
 //! a call takes alone, and treats only the rest as a queue that the client has caused.
@@ -7,6 +7,7 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,7 +16,7 @@ const MIN_LIMIT: usize = 32;
 const INITIAL_LIMIT: usize = 256;
 const MAX_LIMIT: usize = 4_096;
 
-/// The calls of each class that keep trying during an outage.
+/// The calls that keep trying: of each class during an outage, and of a group that a node rejects.
 const PROBES: usize = 4;
 
 /// A connection has 4,096 streams, and each parked call occupies one.
@@ -25,14 +26,35 @@ const MAX_PARKED: usize = 4_000;
 const SHORT_QUEUE: Duration = Duration::from_millis(250);
 const LONG_QUEUE: Duration = Duration::from_secs(1);
 
-/// The kinds of background calls, the most urgent first. A call never waits for a less urgent one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A call that was retried through a long outage counts only with this time.
+const LONGEST_LATENCY: Duration = Duration::from_secs(10);
+
+/// The kinds of calls, the most urgent first. A call never waits for a less urgent one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Class {
     Renewal,
+    /// A write under a lease.
+    Write,
     Release,
     Request,
     /// A request that the node may queue.
     Waiter,
+    Read,
+}
+
+/// Calls that may have to wait for a reason that does not concern others: those of one tenant, or those for one lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Group {
+    class: Class,
+    id: u64,
+}
+
+impl Group {
+    pub(crate) fn new(class: Class, key: impl Hash) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (class, key).hash(&mut hasher);
+        Group { class, id: hasher.finish() }
+    }
 }
 
 /// Identifies a call. Within a class, the earliest `due` goes first.
@@ -41,9 +63,21 @@ pub(super) struct CallId {
     pub(super) class: Class,
     due: Instant,
     number: u64,
+    group: u64,
 }
 
-/// The calls of one class. Each is in one of the sets, unless it is parked.
+/// The calls of one group.
+#[derive(Debug, Default)]
+struct Members {
+    count: usize,
+    /// Those that are in flight, are parked, or pause before a retry.
+    active: BTreeSet<CallId>,
+    /// Those that wait for the active ones.
+    blocked: BTreeSet<CallId>,
+    is_rejected: bool,
+}
+
+/// The calls of one class.
 #[derive(Debug, Default)]
 struct Calls {
     queued: BTreeSet<CallId>,
@@ -55,7 +89,8 @@ struct Calls {
 #[derive(Debug)]
 pub(super) struct Window {
     limit: usize,
-    classes: [Calls; 4],
+    classes: [Calls; 6],
+    groups: BTreeMap<u64, Members>,
     /// The waiters that are assumed to be in a node's queue.
     parked: BTreeSet<CallId>,
     first_sent: BTreeMap<CallId, Instant>,
@@ -75,6 +110,7 @@ impl Default for Window {
         Window {
             limit: INITIAL_LIMIT,
             classes: Default::default(),
+            groups: BTreeMap::new(),
             parked: BTreeSet::new(),
             first_sent: BTreeMap::new(),
             base_latency: Duration::ZERO,
@@ -89,25 +125,41 @@ impl Default for Window {
 
 impl Window {
     /// Queues a new call.
-    pub(super) fn add(&mut self, class: Class, due: Instant) -> CallId {
-        let call = CallId { class, due, number: self.next_number };
+    pub(super) fn add(&mut self, group: Group, due: Instant) -> CallId {
+        let call = CallId { class: group.class, due, number: self.next_number, group: group.id };
         self.next_number += 1;
-        self.classes[class as usize].queued.insert(call);
+        self.members(call).count += 1;
+        self.classes[call.class as usize].queued.insert(call);
         call
     }
 
-    pub(super) fn is_queued(&self, call: CallId) -> bool {
-        self.classes[call.class as usize].queued.contains(&call)
+    fn members(&mut self, call: CallId) -> &mut Members {
+        self.groups.entry(call.group).or_default()
+    }
+
+    pub(super) fn is_queued(&mut self, call: CallId) -> bool {
+        !self.members(call).active.contains(&call)
     }
 
     /// Returns the next call that may send. After each change, call this until it returns `None`.
     pub(super) fn admit(&mut self, now: Instant) -> Option<CallId> {
-        let mut first_of_each_class = self.classes.iter().filter_map(|calls| calls.queued.first());
-        let first = *first_of_each_class.find(|call| self.has_room(call.class))?;
-        let call = if first.class == Class::Renewal { self.first_timely_renewal(now).unwrap_or(first) } else { first };
+        let call = loop {
+            let call = self.take_next(now)?;
+            let lacks_stream = call.class == Class::Waiter && self.streams_of_waiters() >= MAX_PARKED;
+            let members = self.members(call);
+
+            // Without a stream, one waiter of each group polls. So those for a busy lock cannot block a free one.
+            let active = members.active.len();
+            if lacks_stream && active > 0 || members.is_rejected && active >= PROBES {
+                members.blocked.insert(call);
+            } else {
+                members.active.insert(call);
+                break call;
+            }
+        };
+        self.unblock_one(call);
 
         let calls = &mut self.classes[call.class as usize];
-        calls.queued.remove(&call);
         calls.in_flight.insert(call);
         if let Some(probes) = &mut calls.probes {
             probes.insert(call);
@@ -116,10 +168,34 @@ impl Window {
         Some(call)
     }
 
+    /// Takes the most urgent call for which the window has room from its queue.
+    fn take_next(&mut self, now: Instant) -> Option<CallId> {
+        let mut first_of_each_class = self.classes.iter().filter_map(|calls| calls.queued.first());
+        let first = *first_of_each_class.find(|call| self.has_room(call.class))?;
+        let call = if first.class == Class::Renewal { self.first_timely_renewal(now).unwrap_or(first) } else { first };
+        self.classes[call.class as usize].queued.take(&call)
+    }
+
+    /// Gives the group's first blocked call another turn. If that is admitted, the next one follows.
+    fn unblock_one(&mut self, member: CallId) {
+        if let Some(call) = self.members(member).blocked.pop_first() {
+            self.classes[call.class as usize].queued.insert(call);
+        }
+    }
+
+    fn streams_of_waiters(&self) -> usize {
+        self.parked.len() + self.classes[Class::Waiter as usize].in_flight.len()
+    }
+
+    /// Whether each waiter that was admitted may stay in a node's queue.
+    pub(super) fn has_streams_for_all(&self) -> bool {
+        self.streams_of_waiters() <= MAX_PARKED
+    }
+
     /// The most urgent renewal that can still be answered before it is due. Under overload, the link would otherwise
     /// carry only renewals that come too late.
     fn first_timely_renewal(&self, now: Instant) -> Option<CallId> {
-        let earliest = CallId { class: Class::Renewal, due: now + 2 * self.peak_latency, number: 0 };
+        let earliest = CallId { class: Class::Renewal, due: now + 2 * self.peak_latency, number: 0, group: 0 };
         self.classes[Class::Renewal as usize].queued.range(earliest..).next().copied()
     }
 
@@ -137,23 +213,31 @@ impl Window {
 
     fn has_room(&self, class: Class) -> bool {
         let own = &self.classes[class as usize];
-        if class == Class::Waiter && self.parked.len() + own.in_flight.len() >= MAX_PARKED {
-            return false;
-        }
         if let Some(probes) = &own.probes {
             return probes.len() < PROBES;
         }
 
         let at_least_as_urgent = &self.classes[..=class as usize];
-        at_least_as_urgent.iter().map(|calls| calls.in_flight.len()).sum::<usize>() < self.limit
+        let mut in_flight: usize = at_least_as_urgent.iter().map(|calls| calls.in_flight.len()).sum();
+        // An application can write without end, so less urgent calls get half of the window beside its writes.
+        if class > Class::Write {
+            in_flight -= self.classes[Class::Write as usize].in_flight.len().saturating_sub(self.limit / 2);
+        }
+        // An overloaded worker must still learn that others can take its work.
+        in_flight < self.limit || class == Class::Read && own.in_flight.len() < PROBES
     }
 
     /// Records that the cluster has decided this call.
     pub(super) fn answered(&mut self, call: CallId, now: Instant) {
+        // A node without a leader may still serve a read.
+        if call.class == Class::Read {
+            return self.responded(call, false);
+        }
         self.classes.iter_mut().for_each(|calls| calls.probes = None);
+        self.members(call).is_rejected = false;
         let Some(sent) = self.timed_from(call) else { return };
 
-        let latency = now - sent;
+        let latency = LONGEST_LATENCY.min(now - sent);
         self.estimate_latencies(latency, now);
 
         // A call may also wait for the sync before its own.
@@ -189,7 +273,7 @@ impl Window {
         }
     }
 
-    /// Records a timeout or a transient error. The call stays in flight, so that its retry delay slows the others too.
+    /// Records a sign of an outage. The call stays in flight, so that its retry delay slows the others too.
     pub(super) fn failed(&mut self, call: CallId, now: Instant) {
         if let Some(sent) = self.timed_from(call) {
             // If commits take longer than an attempt, every call has a timeout before it succeeds.
@@ -203,24 +287,44 @@ impl Window {
         self.classes[call.class as usize].probes.get_or_insert_default();
     }
 
-    /// Queues a call for its next attempt.
-    pub(super) fn requeue(&mut self, call: CallId) {
+    /// Frees the slot of a call that has reached a node. A rejection slows only its own group.
+    pub(super) fn responded(&mut self, call: CallId, is_rejected: bool) {
         self.free_slot(call);
-        self.classes[call.class as usize].queued.insert(call);
+        self.first_sent.remove(&call);
+        self.classes[call.class as usize].probes = None;
+        self.members(call).is_rejected = is_rejected;
     }
 
     /// Frees the slot of a waiter that has not been rejected. A node does not confirm that it has queued a call.
     pub(super) fn park(&mut self, call: CallId) {
-        self.free_slot(call);
+        self.responded(call, false);
         self.parked.insert(call);
-        self.classes[call.class as usize].probes = None;
+        self.unblock_one(call);
+    }
+
+    /// Queues a call for its next attempt.
+    pub(super) fn requeue(&mut self, call: CallId) {
+        self.deactivate(call);
+        self.classes[call.class as usize].queued.insert(call);
     }
 
     /// Forgets a call that has ended or was cancelled.
     pub(super) fn remove(&mut self, call: CallId) {
-        self.free_slot(call);
+        self.deactivate(call);
         self.classes[call.class as usize].queued.remove(&call);
         self.first_sent.remove(&call);
+
+        self.members(call).count -= 1;
+        if self.members(call).count == 0 {
+            self.groups.remove(&call.group);
+        }
+    }
+
+    fn deactivate(&mut self, call: CallId) {
+        self.free_slot(call);
+        self.members(call).active.remove(&call);
+        self.members(call).blocked.remove(&call);
+        self.unblock_one(call);
     }
 
     fn free_slot(&mut self, call: CallId) {
@@ -232,9 +336,9 @@ impl Window {
         self.parked.remove(&call);
     }
 
-    /// When the call was first sent. `None` for a waiter, whose time says nothing about the link or the cluster.
+    /// When the call was first sent. `None` for a waiter or a read, whose time says nothing about that of a commit.
     fn timed_from(&self, call: CallId) -> Option<Instant> {
-        self.first_sent.get(&call).copied().filter(|_| call.class != Class::Waiter)
+        self.first_sent.get(&call).copied().filter(|_| call.class < Class::Waiter)
     }
 
     /// Halves the limit, once for all calls that were in flight together.

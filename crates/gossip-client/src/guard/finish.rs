@@ -1,12 +1,9 @@
 //! Completes or parks a shard.
 
-use std::time::Duration;
-
-use gossip_proto::errors::Again;
-use tokio::time::sleep;
-
 use super::LeaseGuard;
 use crate::error::Error;
+use crate::flow::Class;
+use crate::reason::Reason;
 
 /// How the work on a shard ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,36 +18,30 @@ pub enum Finish {
 /// The service rejects longer reasons.
 const LONGEST_REASON: usize = 1_024;
 
-/// The retry delay.
-const PAUSE: Duration = Duration::from_millis(100);
-
 impl LeaseGuard {
     /// Completes or parks the shard, and retries while the lease lasts. Returns `false` if the lease was lost first.
     /// A reason over 1 KiB is truncated.
     ///
     /// # Errors
-    /// Any error that a retry cannot fix.
+    /// Any error that a retry cannot fix. An indefinite error if it is unknown whether the shard has ended. That is
+    /// [`LEASE_LOST`](crate::LEASE_LOST) after an outage: continue with the next shard.
     ///
     /// # Cancellation
     /// As for [`LeaseGuard::complete`].
     pub async fn finish(&self, how: Finish) -> Result<bool, Error> {
-        let op = self.client.op_id();
-        let how = match how {
-            Finish::Complete => None,
-            Finish::Park(reason) => Some(shortened_reason(reason)),
-        };
-        loop {
-            let outcome = match &how {
-                None => self.complete(op, None).await,
-                Some(reason) => self.park(op, reason).await,
-            };
-            match outcome {
-                Ok(()) => return Ok(true),
-                Err(_) if self.check().is_err() => return Ok(false),
-                Err(error) if error.again() == Again::No => return Err(error),
-                Err(_) => sleep(PAUSE).await,
+        let Ok(client) = self.while_held(Class::Write) else { return Ok(false) };
+        let op = client.op_id();
+        let outcome = match how {
+            Finish::Complete => self.end_with(client.complete(op, &self.run, self.lease(), None)).await,
+            Finish::Park(reason) => {
+                self.end_with(client.park(op, &self.run, self.lease(), &shortened_reason(reason))).await
             }
-        }
+        };
+
+        let Err(error) = outcome else { return Ok(true) };
+        // After an attempt that took effect, the service would have replayed its response, unless the run is deleted.
+        let is_decided = error.definite || error.is_lease_lost() && error.kind() != Reason::RunNotFound;
+        if is_decided && self.check().is_err() { Ok(false) } else { Err(self.explain_loss(error)) }
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use gossip_proto::errors::Again;
 use tokio::time::{Instant, sleep};
 
-use super::{LeaseGuard, LeaseOptions, Request};
+use super::{LeaseGuard, LeaseOptions, NoGuard, Request};
 use crate::client::Client;
 use crate::error::Error;
+use crate::flow::Class;
 use crate::reason::Reason;
+use crate::retry::ExtraRetries;
 use crate::types::Consistency;
 
 /// How long a claim queues before we check the run again. The worker that should complete the run may have died.
@@ -17,7 +18,7 @@ const QUEUE_TIME: Duration = Duration::from_secs(20);
 /// How long to wait for an unresponsive cluster.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(10 * 60);
 
-/// The retry delay during an outage.
+/// The pause after a lease that could not be renewed, although it has not ended.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl LeaseGuard {
@@ -39,54 +40,55 @@ impl LeaseGuard {
         worker: &str,
         options: LeaseOptions,
     ) -> Result<Option<LeaseGuard>, Error> {
-        let mut outage: Option<Instant> = None;
         let mut wait = Duration::ZERO;
+        let mut last_served = Instant::now();
+        let mut may_have_effect = false;
 
         loop {
-            let failing_since = outage.unwrap_or_else(Instant::now);
-            let retry_for = LONGEST_OUTAGE.saturating_sub(failing_since.elapsed());
-            let request = Request { retry_for, ..Request::claim(run, worker, LeaseOptions { wait, ..options }) };
-            let claimed = match LeaseGuard::obtain(client, request).await.map_err(Error::from) {
-                Ok(guard) => Ok(Some(guard)),
-                Err(error) if error.kind() == Reason::NoShardFree => finished(client, run).await.map(|()| None),
-                Err(error) => Err(error),
-            };
+            let outage_limit = LONGEST_OUTAGE.saturating_sub(last_served.elapsed());
+            let pool = client.pool().clone();
+            let retries = ExtraRetries::NONE
+                .transient_while(move |elapsed| elapsed < outage_limit)
+                .credentials_while(move |elapsed| pool.has_succeeded() && elapsed < options.lease);
+            let claim = Request::claim(run, worker, LeaseOptions { wait, ..options });
 
-            let error = match claimed {
-                Ok(Some(guard)) => return Ok(Some(guard)),
-                Ok(None) => {
-                    outage = None;
-                    wait = QUEUE_TIME;
+            let error = match LeaseGuard::obtain(client, Request { retries: retries.clone(), ..claim }).await {
+                Ok(guard) => return Ok(Some(guard)),
+                // The lease was granted just before an outage, or has expired since. The next claim reports other causes.
+                Err(NoGuard::NotRenewed(error)) if !outage_limit.is_zero() => {
+                    may_have_effect = true;
+                    if !error.is_lease_lost() {
+                        sleep(PAUSE).await;
+                    }
                     continue;
                 }
-                Err(error) => error,
+                Err(failure) => Error::from(failure),
             };
+            may_have_effect |= !error.definite;
 
-            match error.kind() {
-                Reason::RunEnded => return Ok(None),
-                // The lease was granted during an outage, and has expired since.
-                _ if error.is_lease_lost() && error.kind() != Reason::RunNotFound => {}
-                // Credentials that worked before may be about to be renewed.
-                Reason::Unauthenticated
-                    if client.pool().has_succeeded()
-                        && outage.get_or_insert_with(Instant::now).elapsed() < options.lease =>
-                {
-                    sleep(PAUSE).await;
+            let outcome = match error.kind() {
+                Reason::NoShardFree => finished(client, run, retries).await,
+                _ => Err(error),
+            };
+            match outcome {
+                Ok(()) => {
+                    wait = QUEUE_TIME;
+                    last_served = Instant::now();
                 }
-                _ if error.again() == Again::No => return Err(error),
-                _ if outage.get_or_insert(failing_since).elapsed() < LONGEST_OUTAGE => sleep(PAUSE).await,
-                _ => return Err(error),
+                Err(error) if error.kind() == Reason::RunEnded => return Ok(None),
+                Err(error) => return Err(error.indefinite_if(may_have_effect)),
             }
         }
     }
 }
 
 /// Completes the run if all its shards are finished. Returns `RUN_ENDED` if the run has ended.
-async fn finished(client: &Client, run: &str) -> Result<(), Error> {
-    let counts = client.get_run(run, Consistency::Linearizable).await?.value.counts;
+async fn finished(client: &Client, run: &str, retries: ExtraRetries) -> Result<(), Error> {
+    let reader = client.managed(Class::Read, retries.clone());
+    let counts = reader.get_run(run, Consistency::Linearizable).await?.value.counts;
     if counts.active + counts.parked > 0 {
         return Ok(());
     }
-    client.complete_run(client.op_id(), run).await?;
+    client.managed(Class::Request, retries).complete_run(client.op_id(), run).await?;
     Err(Error::own("RUN_ENDED", true, "this worker completed the run"))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::belief::{LeaseValidity, Lost};
 use super::exit::{self, Releasing};
@@ -26,10 +26,11 @@ use crate::opid::OpId;
 use crate::options::Options;
 use crate::place::{self, LogPlace, with_place};
 use crate::reason::Reason;
+use crate::retry::ExtraRetries;
 use crate::types::{Grant, LeaseRef};
 
-const RETRY_DELAY: Duration = Duration::from_millis(250);
-const LONGEST_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often a delayed release reads the client's clock.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The time that a node gets to remove a cancelled request from its queue.
 const CANCELLATION_TIME: Duration = Duration::from_millis(50);
@@ -205,7 +206,7 @@ impl Task {
 
         // Try a second node before the next renewal is due. A renewal may take longer, because a slow commit still
         // extends the lease.
-        let client = self.client.with_at_least_default_timeouts();
+        let client = self.client.in_background(Class::Renewal);
         let Options { deadline, attempt, drift_margin, .. } = *client.options();
         let client = &client.with_times(deadline, attempt.min(self.timing.every / 2));
         let Request { ref run, first, options, .. } = self.request;
@@ -239,8 +240,11 @@ impl Task {
         if self.ownership.may_be_released() {
             return Err(NoGuard::NotRenewed(Error::own(LEASE_LOST, true, "an earlier guard has released this lease")));
         }
+        self.check_notice().map_err(NoGuard::NotGranted)?;
 
-        let grant = self.send_request().await.map_err(NoGuard::NotGranted)?;
+        let client = self.request.sender(&self.client).counting_open_attempts(self.open_attempts.clone());
+        let sent = self.request.send(&client, self.request_op, self.request.options.wait).await;
+        let grant = sent.map_err(NoGuard::NotGranted)?;
         self.lease = Some(grant.lease.clone());
         self.registration.get_or_insert_with(|| self.ownership.register(&self.client, &self.request.run, &grant));
         let belief = Arc::new(LeaseValidity::new(self.client.options().clock.clone(), grant.believed_until));
@@ -254,17 +258,19 @@ impl Task {
         Ok(Held { grant, belief })
     }
 
-    async fn send_request(&self) -> Result<Grant, Error> {
-        let client = self.client.in_class(Class::Request).counting_open_attempts(self.open_attempts.clone());
-        let started = Instant::now();
-        loop {
-            match self.request.send(&client, self.request_op, self.request.options.wait).await {
-                Err(error) if error.is_passing() && started.elapsed() < self.request.retry_for => {
-                    sleep(RETRY_DELAY).await;
-                }
-                outcome => return outcome,
-            }
+    /// The service itself rejects an empty lease, and a supplied one may be longer.
+    fn check_notice(&self) -> Result<(), Error> {
+        let lease = self.request.first;
+        let notice = self.timing.notice;
+        let supplied = match &self.request.source {
+            Source::Granted(grant) => grant.believed_until.since(self.client.now()),
+            _ => Duration::ZERO,
+        };
+        if lease.is_zero() || without_margin(lease, self.client.options().drift_margin).max(supplied) > notice {
+            return Ok(());
         }
+        let message = format!("notice: {notice:?} and the drift margin leave nothing of a lease of {lease:?}");
+        Err(Error::own("INVALID_ARGUMENT", true, message))
     }
 
     /// A lease is timed from its request, so little or nothing may be left of it after queueing.
@@ -276,10 +282,10 @@ impl Task {
             return if is_supplied { self.confirm(lease, belief).await } else { Ok(()) };
         }
 
-        let client = self.client.in_class(Class::Renewal);
-        for _ in 0..FIRST_RENEWALS {
-            let renewal = client.renew(client.op_id(), run, lease, first).await?;
-            belief.extend(renewal.believed_until);
+        let client = self.client.managed(Class::Renewal, ExtraRetries::NONE);
+        for earlier in 0..FIRST_RENEWALS {
+            let renewal = client.renew(client.op_id(), run, lease, first).await;
+            belief.extend(renewal.map_err(|error| error.indefinite_if(earlier > 0))?.believed_until);
             if remaining() > self.timing.notice {
                 return Ok(());
             }
@@ -291,25 +297,26 @@ impl Task {
     /// Renews a lease that the caller supplied, because it may have been released since its grant. This outlasts
     /// the same outages as a guard.
     async fn confirm(&self, lease: &LeaseRef, belief: &LeaseValidity) -> Result<(), Error> {
-        let client = self.client.with_at_least_default_timeouts().in_class(Class::Renewal);
-        let renew = || client.renew(client.op_id(), &self.request.run, lease, self.request.first);
+        let client = self.client.in_background(Class::Renewal);
+        let renew = client.renew(client.op_id(), &self.request.run, lease, self.request.first);
         tokio::select! {
             biased;
-            renewal = self.until_answered(renew) => belief.extend(renewal?.believed_until),
+            renewal = renew => belief.extend(renewal?.believed_until),
             () = last_moment(belief, self.timing) => belief.lose(Lost::Unconfirmed),
         }
         Ok(())
     }
 
+    /// Leases do not age during an outage, so one that its holder has given up may be live afterwards.
     async fn release(&self, not_before: Moment) {
-        let client = self.client.with_at_least_default_timeouts().in_class(Class::Release);
+        let client = self.client.in_background(Class::Release);
         let Some(lease) = self.find_lease(&client).await else { return };
         while self.client.now() < not_before {
-            sleep(not_before.since(self.client.now()).min(RETRY_DELAY)).await;
+            sleep(not_before.since(self.client.now()).min(CLOCK_INTERVAL)).await;
         }
 
         let client = client.counting_open_attempts(self.ownership.open_releases.clone());
-        let _ = self.until_answered(|| client.release(self.release_op, &self.request.run, &lease)).await;
+        let _ = client.release(self.release_op, &self.request.run, &lease).await;
     }
 
     /// If the request had no effect, repeating it may grant the lease. That uses up the op id, so an attempt that is
@@ -319,24 +326,12 @@ impl Task {
             return self.lease.clone();
         }
         let repeat = || self.request.send(client, self.request_op, Duration::ZERO);
-        let mut outcome = self.until_answered(repeat).await;
+        let mut outcome = repeat().await;
         if outcome.as_ref().is_err_and(|error| matches!(error.kind(), Reason::LeaseHeld | Reason::NoShardFree)) {
             // The repeated request may have overtaken the cancellation of the queued one.
             sleep(CANCELLATION_TIME).await;
-            outcome = self.until_answered(repeat).await;
+            outcome = repeat().await;
         }
         outcome.ok().map(|grant| grant.lease)
-    }
-
-    /// Leases do not age during an outage, so one that its holder has given up may be live afterwards.
-    async fn until_answered<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
-        let mut delay = RETRY_DELAY;
-        let mut outcome = call().await;
-        while outcome.as_ref().is_err_and(Error::is_passing) {
-            sleep(delay).await;
-            delay = LONGEST_RETRY_DELAY.min(2 * delay);
-            outcome = call().await;
-        }
-        outcome
     }
 }

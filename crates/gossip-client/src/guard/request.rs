@@ -6,10 +6,11 @@ use gossip_proto::v1;
 
 use super::LeaseOptions;
 use crate::client::Client;
-use crate::clock::without_margin;
 use crate::convert::millis;
-use crate::error::{DEADLINE, Error};
+use crate::error::Error;
+use crate::flow::Class;
 use crate::opid::OpId;
+use crate::retry::{ExtraRetries, Kind};
 use crate::types::Grant;
 
 /// A longer wait would overflow a deadline.
@@ -24,15 +25,13 @@ pub(crate) enum Source {
     Granted(Grant),
 }
 
-#[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) run: String,
     pub(crate) source: Source,
     pub(crate) options: LeaseOptions,
     /// The duration of the first lease.
     pub(crate) first: Duration,
-    /// How long to repeat the call, with the same op id, after transient errors.
-    pub(crate) retry_for: Duration,
+    pub(crate) retries: ExtraRetries,
 }
 
 /// Why a request did not result in a guard.
@@ -43,31 +42,34 @@ pub(crate) enum NoGuard {
     NotRenewed(Error),
 }
 
-impl NoGuard {
-    /// The error for a lease of which no more than the notice period was left.
-    pub(super) fn too_short(lease: Duration, notice: Duration, drift_margin: f64) -> Self {
-        if without_margin(lease, drift_margin) <= notice {
-            let message = format!("notice: {notice:?} and the drift margin leave nothing of a lease of {lease:?}");
-            return NoGuard::NotGranted(Error::own("INVALID_ARGUMENT", true, message));
-        }
-        let message = format!("the cluster responded too slowly for a lease of {lease:?}");
-        NoGuard::NotRenewed(Error::own(DEADLINE, true, message))
-    }
-}
-
 impl From<NoGuard> for Error {
-    fn from((NoGuard::NotGranted(error) | NoGuard::NotRenewed(error)): NoGuard) -> Error {
-        error
+    fn from(failure: NoGuard) -> Error {
+        match failure {
+            NoGuard::NotGranted(error) => error,
+            NoGuard::NotRenewed(error) => error.indefinite_if(true),
+        }
     }
 }
 
 impl Request {
     pub(crate) fn new(run: &str, source: Source, options: LeaseOptions) -> Self {
-        Request { run: run.into(), source, options, first: options.lease, retry_for: Duration::ZERO }
+        Request { run: run.into(), source, options, first: options.lease, retries: ExtraRetries::NONE }
     }
 
     pub(crate) fn claim(run: &str, worker: &str, options: LeaseOptions) -> Self {
         Request::new(run, Source::Claim { worker: worker.into() }, options)
+    }
+
+    /// The client that sends this request.
+    pub(super) fn sender(&self, client: &Client) -> Client {
+        let retries = self.retries.clone();
+        match &self.source {
+            _ if self.options.wait.is_zero() => client.managed(Class::Request, retries),
+            Source::Acquire { shard: name, .. } | Source::Lock { name, .. } => {
+                client.waiting_for((&self.run, name), retries)
+            }
+            Source::Claim { .. } | Source::Granted(_) => client.waiting_for(&self.run, retries),
+        }
     }
 
     pub(super) async fn send(&self, client: &Client, op: OpId, wait: Duration) -> Result<Grant, Error> {
@@ -85,7 +87,7 @@ impl Request {
                     wait_ms: millis(*total_wait),
                     waited_ms: 0,
                 };
-                client.grant(op, self.first, client.send_and_wait(wait, request).await?)
+                client.grant(op, self.first, client.unary_waiting(Kind::Mutation, wait, request).await?)
             }
             Source::Granted(grant) => Ok(grant.clone()),
         }

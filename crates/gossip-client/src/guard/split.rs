@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use super::LeaseGuard;
-use crate::error::{Error, LEASE_LOST};
+use crate::client::Client;
+use crate::error::Error;
+use crate::flow::Class;
+use crate::retry::ExtraRetries;
 use crate::types::{Consistency, ShardStatus};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -40,10 +41,11 @@ impl LeaseGuard {
     }
 
     async fn read_demand(&self) -> Result<Demand, Error> {
-        let load = self.client.run_load(&self.run, Consistency::Stale).await?.value;
+        let client = self.client.managed(Class::Read, ExtraRetries::NONE);
+        let load = client.run_load(&self.run, Consistency::Stale).await?.value;
         let leased = match load.leased {
             Some(leased) => leased,
-            None => self.count_leases().await?,
+            None => self.count_leases(&client).await?,
         };
         let release = load.limit.is_some_and(|limit| leased > u64::from(limit));
         let poll_after = POLL_PER_LEASE.saturating_mul(u32::try_from(leased).unwrap_or(u32::MAX));
@@ -55,12 +57,12 @@ impl LeaseGuard {
     }
 
     /// The fallback for a node whose build does not report the lease count. Stops at the first page with a free shard.
-    async fn count_leases(&self) -> Result<u64, Error> {
+    async fn count_leases(&self, client: &Client) -> Result<u64, Error> {
         let mut leased = 0;
         let mut after = None;
         loop {
             let status = Some(ShardStatus::Active);
-            let read = self.client.list_shards(&self.run, status, after.as_deref(), 0, Consistency::Stale).await?;
+            let read = client.list_shards(&self.run, status, after.as_deref(), 0, Consistency::Stale).await?;
             let leases = read.value.items.iter().filter_map(|shard| shard.lease.as_ref());
             let live = leases.filter(|lease| lease.deadline_ms > read.lease_clock_ms).count();
             leased += live as u64;
@@ -81,22 +83,10 @@ impl LeaseGuard {
     /// # Cancellation
     /// The split may still take effect without the guard's knowledge. Release the shard.
     pub async fn split_off(&self, at: Vec<u8>) -> Result<bool, Error> {
-        let op = self.client.op_id();
-        let mut definite = true;
-        loop {
-            let error = match self.split_residual(op, at.clone()).await {
-                Ok(_) => return Ok(true),
-                Err(error) => error,
-            };
-            definite &= error.definite;
-            if error.is_lease_lost() || error.reason == LEASE_LOST {
-                return Err(error);
-            }
-            if !error.is_passing() {
-                return if definite { Ok(false) } else { Err(Error { definite, ..error }) };
-            }
-            // The loop ends when the lease expires, if not earlier.
-            sleep(RETRY_DELAY).await;
+        match self.split_with(&self.while_held(Class::Write)?, self.client.op_id(), at).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.is_passing() || error.is_lease_lost() => Err(self.explain_loss(error)),
+            Err(_) => Ok(false),
         }
     }
 }

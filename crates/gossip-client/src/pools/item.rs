@@ -3,19 +3,16 @@
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use gossip_proto::v1;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use crate::error::{Error, LEASE_LOST};
+use crate::flow::Class;
 use crate::guard::{LeaseGuard, Lost, shortened_reason};
 use crate::reason::Reason;
 use crate::retry::Kind;
 use crate::types::Cursor;
-
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An item that this worker owns. See [`Client::work_pool`](crate::Client::work_pool).
 #[derive(Clone, Debug)]
@@ -75,10 +72,15 @@ impl Item {
         let number = self.0.saves.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         let cursor =
             Cursor { key: [&self.guard().range().start[..], &number.to_be_bytes()].concat(), token: cursor.into() };
-        let op = self.guard().client().op_id();
         self.remember(&cursor);
-        let outcome = self.with_retries(|| self.guard().checkpoint(op, cursor.clone())).await;
-        if outcome.is_err() && self.guard().check() == Err(Lost::Unconfirmed) {
+
+        let guard = self.guard();
+        let checkpoint = async {
+            let client = guard.while_held(Class::Write)?;
+            client.checkpoint(client.op_id(), guard.run(), guard.lease(), cursor.clone()).await
+        };
+        let outcome = self.until_lost(checkpoint).await;
+        if outcome.is_err() && guard.check() == Err(Lost::Unconfirmed) {
             return outcome;
         }
         self.unsaved().take_if(|unsaved| unsaved.key == cursor.key);
@@ -117,7 +119,7 @@ impl Item {
     async fn send_report(&self, reason: &str, is_failing: bool) -> Result<(), Error> {
         let was_failing = self.0.is_failing.swap(is_failing, Ordering::Relaxed);
         self.0.has_recovered.fetch_or(was_failing && !is_failing, Ordering::Relaxed);
-        let client = self.guard().client();
+        let client = self.guard().while_held(Class::Write)?;
         let request = v1::ReportItemRequest {
             tenant: client.tenant(),
             run: self.guard().run().into(),
@@ -125,7 +127,7 @@ impl Item {
             lease: Some(self.guard().lease().into()),
             reason: shortened_reason(reason.into()),
         };
-        self.with_retries(|| client.unary(Kind::Mutation, request.clone())).await
+        self.until_lost(client.unary(Kind::Mutation, request)).await
     }
 
     /// Resolves when the work must stop: the item moves or is removed, the worker shuts down, or the lease is about
@@ -174,17 +176,11 @@ impl Item {
     }
 
     /// Returns as soon as the lease is lost, so that the caller has time to pass its last cursor.
-    async fn with_retries<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<(), Error> {
-        loop {
-            let outcome = tokio::select! {
-                biased;
-                outcome = call() => outcome.map(drop),
-                lost @ Lost::Unconfirmed = self.guard().lost() => Err(Error::own(LEASE_LOST, false, lost.to_string())),
-            };
-            match outcome {
-                Err(error) if error.is_passing() && self.guard().check().is_ok() => sleep(RETRY_DELAY).await,
-                outcome => return outcome,
-            }
+    async fn until_lost<T>(&self, write: impl Future<Output = Result<T, Error>>) -> Result<(), Error> {
+        tokio::select! {
+            biased;
+            outcome = write => self.guard().note_lost_lease(outcome.map(drop)),
+            lost @ Lost::Unconfirmed = self.guard().lost() => Err(Error::own(LEASE_LOST, false, lost.to_string())),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -14,9 +15,11 @@ use super::failover::{Failover, Survey};
 use super::item::Item;
 use crate::client::Client;
 use crate::error::Error;
+use crate::flow::Class;
 use crate::guard::{LeaseGuard, LeaseOptions, NoGuard, Request};
 use crate::reason::Reason;
-use crate::types::{Consistency, Cursor, PoolInfo, RunStatus};
+use crate::retry::ExtraRetries;
+use crate::types::{Consistency, PoolInfo, RunStatus};
 
 /// How often the pool is read, and how long a claim queues.
 const POLL: Duration = Duration::from_millis(250);
@@ -29,7 +32,7 @@ const LONGEST_MEMBERSHIP: Duration = Duration::from_secs(5);
 
 const MOST_CLAIMS: usize = 32;
 
-/// The pause after an error, and before an item whose work has returned by itself is offered again.
+/// The pause at a quota, and before an item whose work has returned by itself is offered again.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The settings of [`Client::work_pool`].
@@ -83,9 +86,9 @@ impl Client {
         shutdown: impl Future<Output = ()>,
         each: impl Fn(Item) -> W,
     ) -> Result<(), Error> {
-        let is_leaving = AtomicBool::new(false);
+        let is_leaving = Arc::default();
         let member = Member { client: self, run, worker, options, is_leaving: &is_leaving };
-        let outcome = match member.join(options.capacity).await {
+        let outcome = match member.join(self, options.capacity).await {
             Ok(()) => member.work(shutdown, each).await,
             Err(error) => Err(error),
         };
@@ -100,7 +103,7 @@ struct Member<'a> {
     worker: &'a str,
     options: PoolOptions,
     /// A worker that is leaving does not wait for the end of an outage.
-    is_leaving: &'a AtomicBool,
+    is_leaving: &'a Arc<AtomicBool>,
 }
 
 /// The pool, the shards that this worker must release, and when it last extended its membership.
@@ -111,8 +114,16 @@ impl Member<'_> {
         self.options.lease.lease.min(LONGEST_MEMBERSHIP)
     }
 
-    async fn join(self, capacity: Option<u32>) -> Result<(), Error> {
-        self.client.join_pool(self.run, self.worker, self.membership(), capacity).await
+    /// Waits out outages until the worker leaves, and rejected credentials for one lease.
+    fn retries(self) -> ExtraRetries {
+        let is_leaving = Arc::clone(self.is_leaving);
+        let stays = move |_| !is_leaving.load(Ordering::Relaxed);
+        let lease = self.options.lease.lease;
+        ExtraRetries::NONE.transient_while(stays.clone()).credentials_while(move |time| stays(time) && time < lease)
+    }
+
+    async fn join(self, client: &Client, capacity: Option<u32>) -> Result<(), Error> {
+        client.join_pool(self.run, self.worker, self.membership(), capacity).await
     }
 
     async fn work<W: Future<Output = ()>>(
@@ -122,6 +133,7 @@ impl Member<'_> {
     ) -> Result<(), Error> {
         let mut shutdown = pin!(shutdown);
         let mut observation = pin!(self.observe(Duration::ZERO, Some(Instant::now()), self.options.capacity));
+        let surveyor = self.client.managed(Class::Read, ExtraRetries::NONE);
         let mut survey = pin!(Fuse::terminated());
         let mut failover = Failover::new(self.worker, self.options.capacity);
         let mut claims = FuturesUnordered::new();
@@ -149,7 +161,7 @@ impl Member<'_> {
                     }
 
                     if survey.is_terminated() && failover.needs_survey(balance.failing()) {
-                        survey.set(Survey::take(self.client, self.run).fuse());
+                        survey.set(Survey::take(&surveyor, self.run).fuse());
                     }
                     let delay = POLL.max(POLL_PER_MEMBER * pool.members.len() as u32).min(self.membership() / 4);
                     observation.set(self.observe(delay, is_announced.then_some(joined), failover.capacity()));
@@ -188,44 +200,37 @@ impl Member<'_> {
         capacity: Option<u32>,
     ) -> Result<Observation, Error> {
         sleep(delay).await;
-        let mut rejected_since = None;
-        loop {
-            let attempt = async {
-                let joined = match joined.filter(|joined| joined.elapsed() < self.membership() / 4) {
-                    Some(joined) => joined,
-                    None => self.join(capacity).await.map(|()| Instant::now())?,
-                };
-                let (pool, removing) =
-                    self.client.read_pool(self.run, self.worker, Consistency::Linearizable).await?.value;
-                Ok::<_, Error>((pool, removing, joined))
-            };
-            match attempt.await {
-                Err(error) if error.is_passing() => {}
-                // Credentials that worked before may be about to be renewed.
-                Err(error)
-                    if error.kind() == Reason::Unauthenticated
-                        && rejected_since.get_or_insert_with(Instant::now).elapsed() < self.options.lease.lease => {}
-                outcome => return outcome,
+        let joined = match joined.filter(|joined| joined.elapsed() < self.membership() / 4) {
+            Some(joined) => joined,
+            None => {
+                self.join(&self.client.managed(Class::Write, self.retries()), capacity).await?;
+                Instant::now()
             }
-            sleep(POLL).await;
-        }
+        };
+
+        let reader = self.client.managed(Class::Read, self.retries());
+        let (pool, removing) = reader.read_pool(self.run, self.worker, Consistency::Linearizable).await?.value;
+        Ok((pool, removing, joined))
     }
 
     /// Claims one item. `None` if none is free at the moment.
     async fn claim(self) -> Result<Option<LeaseGuard>, Error> {
         let Member { client, run, worker, options, .. } = self;
         let request = Request::claim(run, worker, LeaseOptions { wait: POLL, ..options.lease });
-        let error = match LeaseGuard::obtain(client, request).await {
+        let error = match LeaseGuard::obtain(client, Request { retries: self.retries(), ..request }).await {
             Ok(guard) => return Ok(Some(guard)),
-            Err(NoGuard::NotGranted(error)) if error.kind() != Reason::NoShardFree => error,
-            Err(_) => return Ok(None),
+            Err(NoGuard::NotGranted(error)) => error,
+            Err(NoGuard::NotRenewed(_)) => return Ok(None),
         };
-        // These must not stop the items that are running.
-        if error.is_passing() || matches!(error.kind(), Reason::LimitExceeded | Reason::Unauthenticated) {
-            sleep(PAUSE).await;
-            return Ok(None);
+        match error.kind() {
+            Reason::NoShardFree => Ok(None),
+            // A quota must not stop the items that are running.
+            Reason::LimitExceeded => {
+                sleep(PAUSE).await;
+                Ok(None)
+            }
+            _ => Err(error),
         }
-        Err(error)
     }
 
     /// Runs the work on an item, releases the item, and returns `number`.
@@ -244,22 +249,12 @@ impl Member<'_> {
         }
         item.stop();
         if let Some(cursor) = item.take_unsaved() {
-            self.save_last(guard, cursor).await;
+            // Leases do not age during an outage, so one that this worker has given up may be live afterwards.
+            let client = self.client.managed(Class::Write, self.retries());
+            let _ = client.checkpoint(client.op_id(), self.run, guard.lease(), cursor).await;
         }
         let _ = guard.give_back().await;
         number
-    }
-
-    /// Repeats a checkpoint until it is answered, or the worker leaves. Leases do not age during an outage, so one that
-    /// this worker has given up may be live afterwards.
-    async fn save_last(self, guard: &LeaseGuard, cursor: Cursor) {
-        let op = self.client.op_id();
-        while let Err(error) = self.client.checkpoint(op, self.run, guard.lease(), cursor.clone()).await
-            && error.is_passing()
-            && !self.is_leaving.load(Ordering::Relaxed)
-        {
-            sleep(POLL).await;
-        }
     }
 }
 

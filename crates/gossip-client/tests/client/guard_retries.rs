@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Options};
+use gossip_client::clock::Clock;
+use gossip_client::{Client, Cursor, Finish, LeaseGuard, LeaseOptions, Options};
 use tokio::time::{sleep, timeout};
 
+use crate::guard::Set;
 use crate::support::{Node, Reply, refuse};
 
 fn options() -> LeaseOptions {
@@ -71,4 +73,45 @@ async fn an_abandoned_claim_is_released_although_commits_outlast_the_callers_dea
     // On a busy machine, the first attempts may not even connect.
     while LeaseGuard::claim(&client, "r", "w", options()).await.is_err_and(|error| error.definite) {}
     timeout(Duration::from_secs(60), node.asked("release")).await.expect("the lease was not released");
+}
+
+#[tokio::test]
+async fn a_claim_that_was_unanswered_keeps_a_later_rejection_indefinite() {
+    let node = Node::start(vec![Reply::Lose, refuse("NO_SHARD_FREE")]).await;
+    node.then(refuse("FORBIDDEN"));
+    let error = LeaseGuard::next(&client(&node, 0), "r", "w", options()).await.unwrap_err();
+    assert_eq!((&error.reason[..], error.definite), ("FORBIDDEN", false));
+}
+
+#[tokio::test]
+async fn a_finish_that_was_unanswered_returns_false_only_if_it_cannot_have_taken_effect() {
+    for (rejection, expected) in
+        [("FORBIDDEN", Err(false)), ("RUN_NOT_FOUND", Err(false)), ("FENCE_MISMATCH", Ok(false))]
+    {
+        let node = Node::start(vec![Reply::Good, Reply::Lose]).await;
+        node.then(refuse(rejection));
+        let guard = LeaseGuard::acquire(&client(&node, 0), "r", "s", "w", options()).await.unwrap();
+        assert_eq!(guard.finish(Finish::Complete).await.map_err(|error| error.definite), expected, "{rejection}");
+    }
+}
+
+#[tokio::test]
+async fn a_worker_continues_after_an_outage_that_hides_the_end_of_its_shard() {
+    // The replies are for the claim and for the check of the run.
+    let node = Node::start(vec![Reply::Good, Reply::Good]).await;
+    node.then(Reply::Lose);
+    let clock = Set::default();
+    let with_clock = client(&node, 0).options().clone().clock(clock.clone());
+    let client = Client::lazy(vec![node.address.clone()], with_clock).unwrap();
+
+    let outage = async {
+        node.asked("complete").await;
+        clock.to(clock.now().after(options().lease));
+        while !node.methods()[1..].contains(&"claim") {
+            sleep(Duration::from_millis(10)).await;
+        }
+        node.then(refuse("RUN_ENDED"));
+    };
+    let (worked, ()) = tokio::join!(client.work_with("r", "w", options(), async |_| Ok(())), outage);
+    assert_eq!(worked.unwrap().left, 1);
 }

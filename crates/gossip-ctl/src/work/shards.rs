@@ -90,7 +90,7 @@ async fn process(
             return Err(Failure::Usage(message));
         }
         Ended::Exited { cause: Cause::ExitCode(0), .. } => {
-            log(if guard.finish(Finish::Complete).await? { "completed" } else { "lost" }, "");
+            log(if finish(guard, Finish::Complete).await? { "completed" } else { "lost" }, "");
             failures.set(0);
             return Ok(None);
         }
@@ -100,10 +100,18 @@ async fn process(
                 (_, Some(line)) => format!("{cause}; last output: {line}"),
                 (_, None) => cause.to_string(),
             };
-            log(if guard.finish(Finish::Park(reason.clone())).await? { "parked" } else { "lost" }, &reason);
+            log(if finish(guard, Finish::Park(reason.clone())).await? { "parked" } else { "lost" }, &reason);
         }
     }
     Ok(Some(backoff(FIRST_BACKOFF, failures.get())))
+}
+
+/// Returns `false` if the lease is lost, even if the shard may have ended. The worker then claims the next one.
+async fn finish(guard: &LeaseGuard, how: Finish) -> Result<bool, Failure> {
+    match guard.finish(how).await {
+        Err(_) if guard.check().is_err() => Ok(false),
+        outcome => Ok(outcome?),
+    }
 }
 
 async fn release(worker: &Worker, guard: &LeaseGuard) {

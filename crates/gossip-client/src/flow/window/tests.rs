@@ -7,7 +7,7 @@ fn ms(millis: u64) -> Duration {
 }
 
 fn add(window: &mut Window, class: Class, count: usize) -> Vec<CallId> {
-    (0..count).map(|_| window.add(class, Instant::now())).collect()
+    (0..count).map(|_| window.add(Group::new(class, "a"), Instant::now())).collect()
 }
 
 fn admit_all(window: &mut Window, now: Instant) -> Vec<CallId> {
@@ -41,8 +41,8 @@ fn renewals_go_first_in_the_order_of_their_expiry() {
     let requests = admit_all(&mut window, now);
     assert_eq!(requests.len(), INITIAL_LIMIT);
 
-    let later = window.add(Class::Renewal, now + ms(9));
-    let earlier = window.add(Class::Renewal, now + ms(8));
+    let later = window.add(Group::new(Class::Renewal, "a"), now + ms(9));
+    let earlier = window.add(Group::new(Class::Renewal, "a"), now + ms(8));
     window.remove(requests[0]);
     assert_eq!(admit_all(&mut window, now), [earlier, later]);
 }
@@ -52,7 +52,8 @@ fn a_renewal_that_would_be_answered_too_late_goes_last() {
     let mut window = Window::default();
     let now = serve(&mut window, Instant::now(), 1, Duration::ZERO, ms(500));
 
-    let [late, urgent, relaxed] = [400, 1_500, 9_000].map(|left| window.add(Class::Renewal, now + ms(left)));
+    let [late, urgent, relaxed] =
+        [400, 1_500, 9_000].map(|left| window.add(Group::new(Class::Renewal, "a"), now + ms(left)));
     assert_eq!(admit_all(&mut window, now), [urgent, relaxed, late]);
 }
 
@@ -82,6 +83,12 @@ fn waiters_block_no_other_call_and_leave_streams_for_them() {
     }
     assert_eq!(window.parked.len(), MAX_PARKED);
 
+    let other_lock = [0, 1].map(|_| window.add(Group::new(Class::Waiter, "b"), now));
+    assert_eq!(admit_all(&mut window, now), other_lock[..1]);
+    assert!(!window.has_streams_for_all());
+    window.remove(other_lock[0]);
+    assert_eq!(admit_all(&mut window, now), other_lock[1..]);
+
     let requests = add(&mut window, Class::Request, INITIAL_LIMIT);
     assert_eq!(admit_all(&mut window, now), requests);
 }
@@ -106,6 +113,37 @@ fn only_the_probes_retry_until_a_response_arrives() {
 
         window.answered(sent[0], now);
         assert_eq!(PROBES + admit_all(&mut window, now).len(), leases.min(window.limit));
+    }
+}
+
+#[test]
+fn a_rejected_tenant_keeps_few_calls_trying_and_delays_no_other() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    add(&mut window, Class::Renewal, 1_000);
+    let rejected = admit_all(&mut window, now);
+    rejected.iter().for_each(|call| window.responded(*call, true));
+    rejected.iter().for_each(|call| window.requeue(*call));
+
+    let other_tenant = Vec::from_iter((0..100).map(|_| window.add(Group::new(Class::Renewal, "b"), now + ms(9))));
+    let sent = admit_all(&mut window, now);
+    assert!(sent[PROBES..] == other_tenant, "{} calls were sent", sent.len());
+
+    window.answered(sent[0], now);
+    window.remove(sent[0]);
+    assert_eq!(sent.len() - 1 + admit_all(&mut window, now).len(), window.limit);
+}
+
+#[test]
+fn endless_writes_delay_no_renewal_and_leave_room_for_other_calls() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    add(&mut window, Class::Write, 1_000);
+    assert_eq!(admit_all(&mut window, now).len(), INITIAL_LIMIT);
+
+    for (class, room) in [(Class::Request, INITIAL_LIMIT / 2), (Class::Read, PROBES), (Class::Renewal, INITIAL_LIMIT)] {
+        let calls = add(&mut window, class, 1_000);
+        assert_eq!(admit_all(&mut window, now), calls[..room], "{class:?}");
     }
 }
 
@@ -165,7 +203,7 @@ fn cancelled_calls_leave_nothing_behind() {
     admit_all(&mut window, now);
 
     calls.into_iter().for_each(|call| window.remove(call));
-    assert!(window.parked.is_empty() && window.first_sent.is_empty());
+    assert!(window.parked.is_empty() && window.first_sent.is_empty() && window.groups.is_empty());
     let next = add(&mut window, Class::Waiter, PROBES);
     assert_eq!(admit_all(&mut window, now), next);
 }
