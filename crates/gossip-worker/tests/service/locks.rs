@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_client::{Client, LOCKS, LeaseOptions, Reason};
+use gossip_client::{Client, Consistency, LOCKS, LeaseOptions, Reason};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{sleep, timeout};
 
@@ -89,4 +89,18 @@ async fn a_cancelled_call_leaves_the_queue_and_never_keeps_the_lock() {
         drop(tokio::join!(release, timeout(Duration::from_millis(millis), lock())));
         holder = lock().await;
     }
+}
+
+/// The manual's page of limits gives this figure.
+#[tokio::test]
+async fn a_released_lock_counts_13_kib_towards_the_quota() {
+    let cluster = Cluster::start(1, &[]).await;
+    let client = &cluster.client;
+    let bytes_after_lock = async |name: &str| {
+        client.lock(name).await.unwrap().release().await.unwrap();
+        client.get_quota(Consistency::Linearizable).await.unwrap().value.cluster_bytes
+    };
+    let first = bytes_after_lock("lock-00001").await;
+    let second = bytes_after_lock("lock-00002").await;
+    assert_eq!(second - first, 13_494);
 }
