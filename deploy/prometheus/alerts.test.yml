@@ -13,6 +13,7 @@ tests:
       - { series: 'gossip_raft_term{job="gossip",instance="n1"}', values: 2x10 3x19 }
       - { series: 'gossip_reload_failed{job="gossip",instance="n1",source="grants"}', values: 0x30 }
       - { series: 'gossip_certificate_expires_seconds{job="gossip",instance="n1"}', values: 1300000x30 }
+      - { series: 'gossip_caller_certificate_expires_seconds{job="gossip",instance="n1"}', values: 1300000x30 }
       - { series: 'gossip_operations_total{job="gossip",instance="n1",operation="claim",outcome="OK"}', values: 0+100x30 }
       - { series: 'gossip_operations_total{job="gossip",instance="n1",operation="claim",outcome="OVERLOADED"}', values: 3x30 }
       - { series: 'gossip_store_write_seconds_bucket{job="gossip",instance="n1",le="0.1"}', values: 0+999x30 }
@@ -52,6 +53,18 @@ tests:
           - { labels: '{alertname="GossipSlowDisk"}', value: 1 }
           - { labels: '{alertname="GossipShardsParked"}', value: 1 }
           - { labels: '{alertname="GossipWorkerStuck"}', value: 1 }
+
+  - name: a caller's certificate raises its own alert until it is renewed
+    interval: 1m
+    input_series:
+      - { series: 'gossip_certificate_expires_seconds{job="gossip",instance="n1"}', values: 31536000x20 }
+      - { series: 'gossip_caller_certificate_expires_seconds{job="gossip",instance="n1"}', values: 86400x10 31536000x9 }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: &certificates count by (alertname) (ALERTS{alertname=~".*Certificate.*",alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="GossipCallerCertificateExpiring"}', value: 1 }
+      - { eval_time: 11m, expr: *certificates, exp_samples: [] }
 
   - name: a single burst of overload is noticed, and a healthy cluster does not hide one that is down
     interval: 1m

@@ -150,6 +150,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The certificate of the node or its CA expires within 14 days.
+      - alert: GossipCallerCertificateExpiring
+        expr: gossip_caller_certificate_expires_seconds < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: A caller's certificate expires within 14 days. The node's log names the caller; renew it, and restart the caller.
       # A rolling restart of five nodes causes up to five elections. A restarted node may first report term 0.
       - alert: GossipFrequentElections
         expr: changes(gossip_raft_term[15m]) > 6

@@ -6,7 +6,7 @@ has_series() { [[ $(query "$1") == *'=>'* ]]; }
 is_active() { has_series "ALERTS{alertname='$1'}"; }
 is_quiet() { has_series 'absent(ALERTS)'; }
 
-# start_scraped_node NUMBER: with TLS and grants, because three of the metrics exist only with them.
+# start_scraped_node NUMBER: with TLS and grants, because four of the metrics exist only with them.
 start_scraped_node() {
     gossip-worker --id "n$1" --listen "127.0.78.$1:7001" --metrics-listen "127.0.78.$1:9100" --data "data$1" \
         --peers n1=127.0.78.1:7001,n2=127.0.78.2:7001,n3=127.0.78.3:7001 --join "$GOSSIP_ENDPOINTS" --election-timeout-ms 1000 \
@@ -78,6 +78,9 @@ CONFIG
     eventually is_active GossipReloadFailed
     gossipctl certs node n1 --days 3
     eventually is_active GossipCertificateExpiring
+    gossipctl certs client operator --days 3
+    as_operator gossipctl run list
+    eventually is_active GossipCallerCertificateExpiring
     stop_scraped_node 1
     stop_scraped_node 2
     eventually is_active GossipNodeDown

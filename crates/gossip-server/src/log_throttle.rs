@@ -24,6 +24,10 @@ impl LogThrottle {
         LogThrottle { pause, last: BTreeMap::new() }
     }
 
+    pub(crate) fn daily() -> Self {
+        LogThrottle::every(Duration::from_secs(24 * 60 * 60))
+    }
+
     /// Whether to log `text` now. If so, it is recorded as logged.
     pub(crate) fn is_new(&mut self, subject: &str, text: &str) -> bool {
         let now = Instant::now();

@@ -182,6 +182,10 @@ fn describe_gauges() {
         ("gossip_connections", "Open connections, with and without TLS."),
         ("gossip_certificate_expires_seconds", "Time until the node's certificate or its CA expires."),
         (
+            "gossip_caller_certificate_expires_seconds",
+            "Time until the first certificate of a connected or recent caller expires. At most a year.",
+        ),
+        (
             "gossip_reload_failed",
             "1 while this source cannot be reloaded or fetched, and its previous version is in use.",
         ),

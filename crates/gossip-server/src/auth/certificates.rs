@@ -11,11 +11,19 @@ use gossip_tls::{CertificateDer, Credentials, TlsConfig};
 use tokio::sync::oneshot;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use super::caller_expiry::{CallerCertificate, CallerExpiry};
+
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The verified client certificates of all open connections. Clones share the list.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ClientCertificates(Arc<Mutex<Vec<Entry>>>);
+pub(super) struct ClientCertificates(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    connections: Vec<Entry>,
+    expiry: CallerExpiry,
+}
 
 #[derive(Debug)]
 struct Entry {
@@ -25,6 +33,8 @@ struct Entry {
     config: Arc<TlsConfig>,
     /// The next time at which a certificate of `chain` expires, in seconds since 1970.
     next_expiry: i64,
+    /// `None` if the certificate needs no warning before it expires.
+    caller: Option<CallerCertificate>,
     /// Dropping it closes the connection.
     close: oneshot::Sender<()>,
 }
@@ -36,27 +46,39 @@ impl ClientCertificates {
         &self,
         address: SocketAddr,
         chain: Vec<CertificateDer<'static>>,
+        uris: &[String],
         config: Arc<TlsConfig>,
         verified_at: i64,
     ) -> oneshot::Receiver<()> {
         let (close, closed) = oneshot::channel();
         let next_expiry = next_expiry(&chain, verified_at);
-        self.lock().push(Entry { address, chain, config, next_expiry, close });
+        let caller =
+            chain.first().and_then(|leaf| CallerCertificate::new(leaf, uris, address, verified_at, next_expiry));
+
+        let mut state = self.lock();
+        if let Some(caller) = &caller {
+            state.expiry.remember(caller.clone());
+        }
+        state.connections.push(Entry { address, chain, config, next_expiry, caller, close });
         closed
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Entry>> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Rechecks the certificates forever.
+    /// Rechecks the certificates forever, and reports those that expire soon.
     /// Runs on the TLS thread, because a CA change costs a signature check per connection.
     pub(super) async fn watch(self, credentials: Credentials) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let config = credentials.config();
             let now = unix_time();
-            self.lock().retain_mut(|entry| !entry.close.is_closed() && entry.is_valid(&config, now));
+            let State { connections, expiry } = &mut *self.lock();
+            connections.retain_mut(|entry| !entry.close.is_closed() && entry.is_valid(&config, now));
+
+            let seconds_left = expiry.check(connections.iter().filter_map(|entry| entry.caller.as_ref()), now);
+            metrics::gauge!("gossip_caller_certificate_expires_seconds").set(seconds_left as f64);
         }
     }
 }

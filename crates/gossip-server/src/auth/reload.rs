@@ -8,6 +8,7 @@ use gossip_tls::{Credentials, Problem, TlsConfig};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::caller_expiry::{DAY, WARNING_DAYS};
 use super::certificates::time_left;
 use super::policy::Policy;
 use crate::log_throttle::LogThrottle;
@@ -19,11 +20,6 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the same reload error is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
-
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// The node warns this long before a certificate expires.
-const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Converts a TLS file problem into an error that includes its `--tls-*` flag.
 pub(super) fn flag_error(problem: Problem) -> Invalid {
@@ -88,7 +84,7 @@ fn watch_source(
 /// Reports the remaining validity of this node's certificates, and sets `expired` while peers and clients would reject
 /// them: after their expiry, or after the removal of their CA.
 pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sender<bool>) {
-    let mut throttle = LogThrottle::every(DAY);
+    let mut throttle = LogThrottle::daily();
     let mut last_valid = credentials.config();
     loop {
         let config = credentials.config();
@@ -110,8 +106,8 @@ pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sende
                 None => last_valid = config,
             }
 
-            if left < EXPIRY_WARNING && throttle.is_due("expiry") {
-                let days = left.as_secs() / DAY.as_secs();
+            let days = left.as_secs().cast_signed() / DAY;
+            if days < WARNING_DAYS && throttle.is_due("expiry") {
                 tracing::warn!(days, "certificates expire soon: renew them with gossipctl certs");
             }
         }

@@ -4,6 +4,7 @@
 
 mod backup;
 mod bounds;
+mod caller_expiry;
 mod certs;
 mod cluster;
 mod comparison;
