@@ -1,11 +1,15 @@
-//! Prevents commands that write files from overwriting a node's data.
+//! Recognizes a node's data, so that no command overwrites or overlooks it.
 
 use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 /// The file names that a node uses in its data folder.
 const NODE_FILES: [&str; 8] = ["LOCK", "identity", "starts", "witness", "failed", "differs", "db", "journal"];
+
+/// Either of these files marks a folder as a node's.
+const MARKERS: [&str; 2] = ["identity", "witness"];
 
 /// The depth of the deepest file in a data folder, `db/blobs/N`.
 /// This limit also stops the traversal of symbolic link cycles.
@@ -23,13 +27,28 @@ pub fn check_not_node_file(path: &Path) -> Result<(), String> {
             if let Some(folder) = above.parent()
                 && NODE_FILES.iter().any(|name| above.ends_with(name))
                 && folder.join("LOCK").exists()
-                && ["identity", "witness"].iter().any(|name| folder.join(name).exists())
+                && MARKERS.iter().any(|name| folder.join(name).exists())
             {
                 return Err(format!("{} belongs to the node in data folder {}", path.display(), folder.display()));
             }
         }
     }
     Ok(())
+}
+
+/// Whether `folder`, which need not exist, holds a node's data.
+///
+/// # Errors
+/// The folder cannot be read.
+pub fn holds_data(folder: &Path) -> io::Result<bool> {
+    for name in MARKERS {
+        match fs::metadata(folder.join(name)) {
+            Ok(_) => return Ok(true),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
 }
 
 /// Whether `path`, which need not exist, is in the data folder or is a link to something in it.
@@ -51,6 +70,11 @@ pub fn contains_file(folder: &Path, file: &Metadata) -> bool {
 /// Whether both paths exist and resolve to the same file.
 pub fn is_same_file(first: &Path, second: &Path) -> bool {
     matches!((fs::metadata(first), fs::metadata(second)), (Ok(first), Ok(second)) if is_same(&first, &second))
+}
+
+/// Like [`is_same_file`], for paths that need not exist.
+pub fn is_same_path(first: &Path, second: &Path) -> bool {
+    is_same_file(first, second) || resolve(first) == resolve(second)
 }
 
 fn is_same(first: &Metadata, second: &Metadata) -> bool {

@@ -1,7 +1,9 @@
 //! The flags and environment variables. They are validated before anything is written.
 
+mod near_miss;
 mod subcommands;
 pub mod tuning;
+mod unused;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -20,6 +22,7 @@ use gossip_core::mutants::Planted;
 use crate::auth::{Auth, AuthArgs};
 pub use crate::config::subcommands::{Command, Restore};
 use crate::config::tuning::Tuning;
+pub use crate::config::unused::UnusedVariables;
 use crate::network::address::listen_address;
 pub use crate::network::address::{check_address, check_node_name, same_address};
 
@@ -189,6 +192,8 @@ pub struct Settings {
     pub cluster: Cluster,
     /// The data folder.
     pub data: PathBuf,
+    /// The folder in `GOSSIP_DATA`, if `--data` names another.
+    pub overridden_data: Option<PathBuf>,
     /// The time between two comparisons of the members' states.
     pub compare_interval: Duration,
     /// The value of `--hold-level`, which may exceed the levels of this build.
@@ -373,6 +378,7 @@ impl NodeArgs {
             advertised: self.advertise.is_some(),
             cluster,
             data,
+            overridden_data: None,
             compare_interval: Duration::from_secs(self.compare_interval_s),
             hold_level: self.hold_level.map(Level),
             auth,

@@ -48,6 +48,15 @@ pub struct Bootstrap {
     pub founding: Option<Founding>,
 }
 
+impl Bootstrap {
+    /// Whether the node is a founder without data, which would help to create an empty cluster.
+    pub(super) fn is_new_founder(&self) -> bool {
+        let identity = &self.identity;
+        let has_data = identity.restored || (identity.met && identity.stored);
+        self.founding.is_some() && !has_data
+    }
+}
+
 /// Determines the node's identity. A node that joins retries until it is admitted.
 ///
 /// # Errors

@@ -2,12 +2,13 @@
 //!
 //! They detect a lost disk only while one of them has its folder. But a cluster may have had a single founder, or have
 //! replaced the others. So a founder without data also asks each `--join` address, and founds a cluster only if all of
-//! them lead to founders.
+//! them lead to founders. Its data may also have been moved, to a folder that `--data` overrides.
 
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use gossip_common::condition::{JOIN_MISSING, NEEDS_JOIN};
+use gossip_common::data_folder::holds_data;
 use gossip_core::consensus::Member;
 use gossip_core::mutants::Mutant;
 use gossip_proto::v1;
@@ -35,13 +36,13 @@ fn other_seeds<'a>(settings: &'a Settings, founders: &[Member]) -> Vec<&'a str> 
 
 /// Returns `bootstrap` unless the node has lost its disk. It then waits until it is replaced, and returns its new
 /// identity. The node must be listening, because an address may be another name for itself or for a waiting founder.
+/// Fails if the node would found a cluster although its data may be in another folder.
 pub(crate) async fn rule_out(settings: &Settings, bootstrap: Bootstrap) -> Result<Bootstrap, Exit> {
-    let Bootstrap { identity, members: founders, founding } = &bootstrap;
-    let has_data = founding.is_none() || identity.restored || (identity.met && identity.stored);
-    if has_data || settings.planted.is(Mutant::LoneFounderStartsAgain) {
+    if !bootstrap.is_new_founder() || settings.planted.is(Mutant::LoneFounderStartsAgain) {
         return Ok(bootstrap);
     }
 
+    let founders = &bootstrap.members;
     let dialer = settings.auth.dialer();
     let started = Instant::now();
     let mut throttle = LogThrottle::default();
@@ -73,7 +74,25 @@ pub(crate) async fn rule_out(settings: &Settings, bootstrap: Bootstrap) -> Resul
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
+
+    check_overridden_folder(settings)?;
     Ok(bootstrap)
+}
+
+/// Refuses to found a cluster while the node's data may be in the folder of `GOSSIP_DATA`, which `--data` overrides.
+fn check_overridden_folder(settings: &Settings) -> Result<(), Exit> {
+    let Some(overridden) = &settings.overridden_data else { return Ok(()) };
+    let finding = match holds_data(overridden) {
+        Ok(false) => return Ok(()),
+        Ok(true) => "holds a node's data".to_owned(),
+        Err(error) => format!("may hold a node's data, but cannot be read: {error}"),
+    };
+    Err(Exit::Config(format!(
+        "--data: {} has no data, and overrides GOSSIP_DATA={}, which {finding}. Give that folder to --data, or unset \
+         GOSSIP_DATA to found a new cluster",
+        settings.data.display(),
+        overridden.display()
+    )))
 }
 
 /// Whether this is the status of a founder. One that is still asking, such as this node itself, has no id yet.

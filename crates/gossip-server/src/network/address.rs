@@ -17,7 +17,8 @@ pub fn same_address(one: &str, other: &str) -> bool {
     one == other || plain_form(one) == plain_form(other)
 }
 
-fn plain_form(address: &str) -> String {
+/// The spelling that all equal addresses share.
+pub(crate) fn plain_form(address: &str) -> String {
     if let Ok(address) = address.parse::<SocketAddr>() {
         return SocketAddr::new(address.ip().to_canonical(), address.port()).to_string();
     }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
-use gossip_worker::config::{Cli, Command, NodeArgs};
+use gossip_worker::config::{Cli, Command, NodeArgs, UnusedVariables};
 use gossip_worker::node::{self, Exit};
 use gossip_worker::store::is_opening;
 use gossip_worker::{dev, export, logs, restore, telemetry};
@@ -69,16 +69,20 @@ fn exit_on_panic(panic: &PanicHookInfo<'_>) -> ! {
 }
 
 fn start(args: NodeArgs) -> Result<(), Exit> {
-    let log = args.log.clone();
-    let format = args.log_format;
-    let settings = args.settings().map_err(|problem| {
-        let line: Vec<_> = std::env::args_os().collect();
+    telemetry::start_logs(&args.log, args.log_format).map_err(|e| Exit::Config(e.to_string()))?;
+
+    // These warnings come first, because a misspelled variable may be why the settings are invalid.
+    let line: Vec<_> = std::env::args_os().collect();
+    let unused = UnusedVariables::find(&Cli::command(), &line, std::env::vars_os());
+    unused.warn();
+
+    let mut settings = args.settings().map_err(|problem| {
         let variable = gossip_flags::variable(&Cli::command(), &line, &problem.field);
         let source = variable.map(|name| format!(" ({} was set by {name})", problem.field));
         Exit::Config(format!("{problem}{}", source.unwrap_or_default()))
     })?;
+    settings.overridden_data = unused.data;
 
-    telemetry::start_logs(&log, format).map_err(|e| Exit::Config(e.to_string()))?;
     if let Some(folder) = &settings.fault_points {
         gossip_worker::fault_points::enable(folder);
     }

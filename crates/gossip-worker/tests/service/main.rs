@@ -49,4 +49,5 @@ mod stock_stubs;
 mod systemd;
 mod tls;
 mod tokens;
+mod variables;
 mod version;

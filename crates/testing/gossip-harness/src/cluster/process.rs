@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::watchdog::Watchdog;
 use crate::cluster::logs;
 
-const USER_CREDENTIALS: [&str; 3] = ["GOSSIP_TLS_CA", "GOSSIP_TLS_CERT", "GOSSIP_TLS_KEY"];
+const USER_SETTINGS: [&str; 4] = ["GOSSIP_DATA", "GOSSIP_TLS_CA", "GOSSIP_TLS_CERT", "GOSSIP_TLS_KEY"];
 
 /// Environment variables in addition to the inherited ones.
 pub type Environment = Vec<(&'static str, PathBuf)>;
@@ -75,8 +75,8 @@ impl Process {
         self.log_from = log.metadata().map_or(0, |log| log.len());
         let child = Command::new(&self.binary)
             .args(&self.arguments)
-            // The user's credentials are for another cluster. An empty variable counts as unset.
-            .envs(USER_CREDENTIALS.map(|name| (name, "")))
+            // The user's data folder and credentials are for another cluster. An empty variable counts as unset.
+            .envs(USER_SETTINGS.map(|name| (name, "")))
             .envs(self.environment.iter().cloned())
             .stdin(std::process::Stdio::null())
             .stdout(log.try_clone()?)
