@@ -78,9 +78,9 @@
 (defn- ^:check anomaly-violations
   "One violation for each type of anomaly, with the calls of its first instance."
   [txns {:keys [valid? anomalies]}]
-  ;; Elle also lists a search timeout among its anomalies, and is then unknown.
   (when (false? valid?)
-    (for [[type [anomaly]] anomalies]
+    ;; Elle also lists what it could not decide, even beside real anomalies.
+    (for [[type [anomaly]] (dissoc anomalies :cycle-search-timeout :empty-transaction-graph)]
       (->> (tree-seq coll? seq anomaly)
            (keep #(when (instance? Op %) (txns (:process %))))
            distinct

@@ -29,3 +29,10 @@
   (with-redefs [list-append/check (constantly {:valid?    :unknown
                                                :anomalies {:cycle-search-timeout [{}]}})]
     (is (= [:unknown []] ((juxt :valid? :violations) (elle/check (history) nil))))))
+
+(deftest a-search-timeout-is-no-violation-beside-a-real-anomaly
+  (with-redefs [list-append/check (constantly {:valid?    false
+                                               :anomalies {:cycle-search-timeout [{}]
+                                                           :G1c                  [{}]}})]
+    (is (= ["checkpoint lists show G1c"]
+           (map :message (:violations (elle/check (history) nil)))))))
