@@ -30,6 +30,12 @@
     (str "it did not finish: " (first (str/split-lines (str error))))
     (str (or cause summary (when-not (true? valid?) (own-fields result))))))
 
+(defn- credited
+  "A checker's violations, each with the checker's name."
+  [k result]
+  (for [violation (:violations result)]
+    (assoc (select-keys violation [:id :message :at]) :checker (title k))))
+
 (defn- row
   [k {:keys [valid? error violations too-little-evidence?], :as result}]
   (cond-> {:name     (title k)
@@ -52,7 +58,7 @@
   "`ks` are the keys of the checkers that get a row. Returns:
 
     :checkers    their rows
-    :found       their violations
+    :found       their violations, each with its :checker
     :violations  failures of nodes
     :doubts      unexplained problems, which no repeat of the run clears
     :notes       remarks, such as substitutes for faults"
@@ -60,10 +66,9 @@
   (let [heal           (last (filter #(and (= :heal (:f %)) (:error %)) history))
         [reason cause] (:error heal)]
     {:checkers   (mapv #(row % (results %)) ks)
-     :found      (cond-> (mapv #(select-keys % [:id :message :at])
-                               (mapcat (comp :violations results) ks))
+     :found      (cond-> (into [] (mapcat #(credited % (results %))) ks)
                    (= :not-serving reason)
-                   (conj {:id "S6", :message cause, :at [(:index heal)]}))
+                   (conj {:id "S6", :message cause, :at [(:index heal)], :checker "harness"}))
      :violations (vec (:wrong nodes))
      :doubts     (cond-> (into (vec (:unseen nodes)) (unexpected-errors history))
                    (:error nodes)

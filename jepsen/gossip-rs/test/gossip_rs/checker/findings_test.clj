@@ -8,12 +8,13 @@
   (findings/findings [:linearizable :elle :own] results history))
 
 (deftest every-violation-is-passed-on
-  (let [violation #(hash-map :id %, :message "m", :at [1])]
+  (let [violation #(hash-map :id %, :message "m", :at [1])
+        credited  #(assoc (violation %1) :checker %2)]
     (is (= [] (:found (findings {:elle {:valid? true, :violations []}}))))
-    (is (= [(violation "L") (violation "S8")]
+    (is (= [(credited "L" "Knossos") (credited "S8" "own")]
            (:found (findings {:linearizable {:violations [(violation "L")]}
                               :own          {:violations [(violation "S8")]}}))))
-    (is (= [(violation "S6")]
+    (is (= [(credited "S6" "harness")]
            (:found (findings {} {:f :heal, :error [:not-serving "m"], :index 1}))))
     (is (= ["n1 died"] (:violations (findings {:nodes {:wrong ["n1 died"]}}))))))
 
