@@ -114,7 +114,7 @@ pub struct Property {
 }
 
 impl Property {
-    /// Every report lists these, whether or not the run checked them.
+    /// Every report covers these, whether or not the run checked them. `result.json` and sign-offs use their ids.
     pub const MAIN: [Self; 8] = [
         Self { id: "linearizability", name: "Linearizability", invariants: &[Invariant::L] },
         Self { id: "fences", name: "Fences and exclusivity", invariants: &[Invariant::S1, Invariant::S2] },
@@ -129,8 +129,12 @@ impl Property {
     /// A row for each wanted invariant that no main property includes.
     pub fn others(is_wanted: impl Fn(Invariant) -> bool) -> impl Iterator<Item = Self> {
         let is_main = |row| Self::MAIN.iter().any(|main| main.invariants.contains(row));
-        let rows = Invariant::ALL.iter().filter(move |&row| is_wanted(*row) && !is_main(row));
-        rows.map(|row| Self { id: row.id(), name: row.title(), invariants: std::slice::from_ref(row) })
+        Invariant::ALL.iter().filter(move |&row| is_wanted(*row) && !is_main(row)).map(Self::of)
+    }
+
+    /// The row of one invariant.
+    pub fn of(invariant: &'static Invariant) -> Self {
+        Self { id: invariant.id(), name: invariant.title(), invariants: std::slice::from_ref(invariant) }
     }
 
     /// The name, with the ids of the invariants.

@@ -23,6 +23,7 @@ use crate::wgl::Limits;
 mod availability;
 mod checkers;
 mod damaged;
+mod finding;
 mod gossip;
 mod reason;
 mod rule;
@@ -32,8 +33,10 @@ mod tests;
 
 pub use crate::findings::{Broken, Findings, Rollback, Validity, Violation};
 pub use crate::invariants::coverage::RequiredEvent;
-pub use checkers::{Checker, Source};
+pub use checkers::{Checker, HARNESS, Source};
 pub use damaged::{check_file, judge_recording};
+use finding::Finder;
+pub use finding::{Finding, Subject};
 pub use rule::{Diagnostics, Doubt};
 pub use starvation::Starvation;
 use starvation::has_stalled_phase;
@@ -50,6 +53,8 @@ pub struct Check {
     /// The kind of finding, if the result is unknown.
     pub doubt: Doubt,
     pub violations: Vec<Violation>,
+    /// Who found each of the violations.
+    finders: Vec<Finder>,
     /// The rules that found a violation, or another reason why the run cannot pass.
     pub failed: BTreeSet<Rule>,
     /// A remark for the report, such as a part that was not checked.
@@ -66,6 +71,7 @@ impl Check {
             required,
             doubt: Doubt::TooLittleEvidence,
             violations: Vec::new(),
+            finders: Vec::new(),
             failed: BTreeSet::new(),
             note,
         };
@@ -75,10 +81,15 @@ impl Check {
 
     fn add_violations(&mut self, violations: Vec<(Rule, Violation)>) {
         for (rule, violation) in violations {
-            self.validity = Validity::False;
-            self.violations.push(violation);
+            self.add_violation(if rule == Rule::Model { Finder::Model } else { Finder::Invariants }, violation);
             self.failed.insert(rule);
         }
+    }
+
+    fn add_violation(&mut self, finder: Finder, violation: Violation) {
+        self.validity = Validity::False;
+        self.violations.push(violation);
+        self.finders.push(finder);
     }
 
     /// Records a finding that is no violation, but keeps the run from passing.
@@ -184,7 +195,9 @@ pub struct Verdict {
     pub rates_are_sane: bool,
     /// Whether the log was replayed. If not, a linearization was searched for.
     pub is_replayed: bool,
-    /// Each checker's own verdict, if several checked the history.
+    /// The result of the comparison with the model, whatever other checkers say about linearizability.
+    model_validity: Validity,
+    /// The verdicts that other checkers reported. See also [`Verdict::all_checkers`].
     pub checkers: Vec<Checker>,
     /// If nothing could be checked, the reason.
     pub reason: Option<String>,
@@ -208,12 +221,6 @@ impl Verdict {
     /// Every violation, with its invariant.
     pub fn violations(&self) -> impl Iterator<Item = (Invariant, &Violation)> {
         self.checks.iter().flat_map(|check| check.violations.iter().map(|violation| (check.id, violation)))
-    }
-
-    /// The number of violations and node failures. A failed run has at least one.
-    pub fn anomalies(&self) -> usize {
-        let found = self.violations().count() + self.diagnostics.system.len();
-        found.max(usize::from(self.validity == Validity::False))
     }
 }
 
@@ -242,7 +249,9 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     checks.extend(availability_checks);
     checks.extend(check_faults(&facts, options));
     checks.extend(check_names(&facts, is_replayed));
-    checks.push(check_linearizability(&found, is_replayed));
+    let linearizability = check_linearizability(&found, is_replayed);
+    let model_validity = linearizability.validity;
+    checks.push(linearizability);
 
     let has_result = checks.iter().any(|check| check.validity != Validity::Unknown || check.required);
     let mut verdict = Verdict {
@@ -252,6 +261,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         availability,
         rates_are_sane: facts.rates_are_sane,
         is_replayed,
+        model_validity,
         checkers: Vec::new(),
         reason: (!has_result).then(|| reason::of_nothing_judged(ops, &facts.calls)),
         rollbacks: found.rollbacks,

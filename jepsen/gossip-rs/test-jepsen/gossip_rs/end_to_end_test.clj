@@ -109,7 +109,7 @@
                   [:create-run :register :claim :checkpoint :complete :complete-run
                    :read-run :set-run-limit :backup])
           report)
-      (is (re-find #"\(A3\) +│ PASS" report) report)
+      (is (re-find #"Also passed:[^:]*\(A3\)" report) report)
       (is (= #{:shard :change :timeout}
              (set (for [{:keys [f value]} (history/oks history)
                         :when (and (= :wait f) (:happened? value))]

@@ -1,15 +1,21 @@
 //! The verdicts of several independent checkers of one history.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use super::finding::Finder;
 use super::{Check, Doubt, Validity, Verdict, Violation};
 use crate::findings::Tally;
 use crate::guarantees::Invariant;
 
+/// The name that is credited with a violation which the test tier found outside its checkers.
+pub const HARNESS: &str = "harness";
+
 /// Where a checker's verdict comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Source {
-    /// This crate. Its findings are already in [`Verdict::checks`].
+    /// This crate's comparison with the model.
     Model,
     /// A check of the running nodes. If it fails, a result lists its name beside the violated guarantees.
     #[default]
@@ -46,38 +52,69 @@ impl Checker {
 }
 
 impl Verdict {
-    /// This crate's verdict on the responses, as an entry in the list of checkers.
+    /// The verdict of this crate's comparison with the model.
     pub fn own_checker(&self) -> Checker {
-        let Check { validity, doubt, count, .. } = *self.linearizability();
-        let validity = if self.violations().next().is_some() { Validity::False } else { validity };
-        let name = if self.is_replayed { "replay" } else { "wgl" };
-        Checker { source: Source::Model, doubt, ..Checker::new(name, validity, format!("{count} responses")) }
+        let Check { doubt, count, .. } = *self.linearizability();
+        let checker = Checker::new(self.model_name(), self.model_validity, format!("{count} responses"));
+        Checker { source: Source::Model, guarantee: Some(Invariant::L), doubt, ..checker }
     }
 
-    /// Adds another checker's violation. Its invariant gets a check if it had none.
+    /// Each checker once. It has failed exactly if it made a finding.
+    /// A checker that reports no verdict, such as that of the nodes, is listed only then.
+    pub fn all_checkers(&self) -> Vec<Checker> {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for finding in self.findings() {
+            *counts.entry(finding.checker).or_default() += 1;
+        }
+
+        let mut all: Vec<Checker> = Vec::new();
+        for checker in &self.checkers {
+            let has_violation = self.is_credited(&Finder::Other(checker.name.clone()));
+            let validity = if has_violation { Validity::False } else { checker.validity };
+            if !all.iter().any(|listed| listed.name == checker.name && listed.validity == validity) {
+                all.push(Checker { validity, ..checker.clone() });
+            }
+        }
+        all.push(self.own_checker());
+
+        for (name, count) in counts {
+            if !all.iter().any(|listed| listed.name == name && listed.validity == Validity::False) {
+                let detail = if count == 1 { "1 finding".to_owned() } else { format!("{count} findings") };
+                all.push(Checker::new(name, Validity::False, detail));
+            }
+        }
+        all
+    }
+
+    /// Adds a violation that the test tier found itself.
     pub fn add_violation(&mut self, id: Invariant, violation: Violation) {
-        if let Some(check) = self.checks.iter_mut().find(|check| check.id == id) {
-            check.validity = Validity::False;
-            check.violations.push(violation);
-            check.count = check.count.max(check.violations.len() as u64);
-        } else {
-            let check = Check::new(id, Tally::default(), true, None);
-            self.checks.push(Check { validity: Validity::False, count: 1, violations: vec![violation], ..check });
+        self.add_violation_of(HARNESS, id, violation);
+    }
+
+    /// Adds a violation that the checker with this name found. Its invariant gets a check if it had none.
+    pub fn add_violation_of(&mut self, checker: &str, id: Invariant, violation: Violation) {
+        if self.check(id).is_none() {
+            self.checks.push(Check::new(id, Tally::default(), true, None));
             self.checks.sort_by_key(|check| check.id);
+        }
+        if let Some(check) = self.checks.iter_mut().find(|check| check.id == id) {
+            check.add_violation(Finder::Other(checker.to_owned()), violation);
+            check.count = check.count.max(check.violations.len() as u64);
         }
         self.decide();
     }
 
-    /// Lists the checkers in the report. The overall verdict is no better than the worst checker's verdict, and a
-    /// guarantee fails if a checker reports it as violated.
+    /// Adds the verdicts of other checkers, after their violations. The overall verdict is no better than the worst.
+    /// If a checker of a guarantee failed and listed no violation, its failure becomes one.
     #[must_use]
     pub fn with_checkers(mut self, checkers: Vec<Checker>) -> Self {
-        for checker in checkers.iter().filter(|checker| checker.validity == Validity::False) {
-            if let Some(id) = checker.guarantee
-                && self.violations().all(|(violated, _)| violated != id)
-            {
-                let message = format!("found by the checker {}", checker.name);
-                self.add_violation(id, Violation { message, ops: Vec::new(), time: 0 });
+        let failed = checkers.iter().filter(|checker| checker.validity == Validity::False);
+        let unlisted: Vec<&Checker> =
+            failed.filter(|checker| !self.is_credited(&Finder::Other(checker.name.clone()))).collect();
+        for Checker { name, guarantee, detail, .. } in unlisted {
+            if let Some(id) = *guarantee {
+                let message = format!("found by the checker {name}: {detail}");
+                self.add_violation_of(name, id, Violation { message, ops: Vec::new(), time: 0 });
             }
         }
         self.checkers.extend(checkers);

@@ -6,7 +6,7 @@
 //! | something unexplained | at best UNKNOWN, and no repeat clears it |
 //! | too little evidence | UNKNOWN, and the run may be repeated |
 
-use super::{Source, Validity, Verdict};
+use super::{Validity, Verdict};
 use crate::guarantees::Invariant;
 
 /// Why a result is unknown.
@@ -28,8 +28,10 @@ pub struct Diagnostics {
     pub harness: Vec<String>,
     /// The reasons why the run gave too little evidence.
     pub missing_evidence: Vec<String>,
-    /// Measurements. They do not affect the verdict.
+    /// Remarks that every report shows, such as a substitute for a fault. They do not affect the verdict.
     pub notes: Vec<String>,
+    /// Figures that the text report leaves out. They do not affect the verdict either.
+    pub measurements: Vec<String>,
     /// Why the tier ran no scan.
     pub scan_skipped: Option<String>,
     /// The machine's disk or another resource was exhausted.
@@ -44,8 +46,7 @@ impl Verdict {
         for check in self.checks.iter().filter(|check| check.required && is_unknown(check.validity, check.doubt)) {
             lines.push(format!("{} unknown: {}", check.id, check.note.as_deref().unwrap_or("nothing to check")));
         }
-        let others = self.checkers.iter().filter(|checker| checker.source != Source::Model);
-        for checker in others.filter(|checker| is_unknown(checker.validity, checker.doubt)) {
+        for checker in self.checkers.iter().filter(|checker| is_unknown(checker.validity, checker.doubt)) {
             lines.push(format!("{} unknown: {}", checker.name, checker.detail));
         }
         let of_harness = match kind {
@@ -66,11 +67,7 @@ impl Verdict {
 
     /// Sets the validity from the findings. Call it after adding any.
     pub(super) fn decide(&mut self) {
-        let has_violation = self.violations().next().is_some()
-            || self.linearizability().validity == Validity::False
-            || self.checkers.iter().any(|checker| checker.validity == Validity::False)
-            || !self.diagnostics.system.is_empty();
-        self.validity = if has_violation {
+        self.validity = if self.findings().next().is_some() {
             Validity::False
         } else if self.doubts(Doubt::Unexplained).is_empty() && self.doubts(Doubt::TooLittleEvidence).is_empty() {
             Validity::True
@@ -86,6 +83,7 @@ impl Verdict {
         self.diagnostics.harness.extend(diagnostics.harness);
         self.diagnostics.missing_evidence.extend(diagnostics.missing_evidence);
         self.diagnostics.notes.extend(diagnostics.notes);
+        self.diagnostics.measurements.extend(diagnostics.measurements);
         self.diagnostics.scan_skipped = diagnostics.scan_skipped.or(self.diagnostics.scan_skipped);
         self.diagnostics.out_of_resources |= diagnostics.out_of_resources;
         self.decide();
@@ -105,18 +103,14 @@ impl Verdict {
         }
     }
 
-    /// The non-empty lists of doubts and measurements, with their headings in reports.
-    pub(crate) fn remarks(&self) -> impl Iterator<Item = (&'static str, Vec<String>)> {
+    /// The non-empty lists of doubts, with their headings in reports.
+    pub(crate) fn titled_doubts(&self) -> impl Iterator<Item = (&'static str, Vec<String>)> {
         let missing = match self.validity {
             // The checks that a violation ended early are in the table.
             Validity::False => self.diagnostics.missing_evidence.clone(),
             _ => self.doubts(Doubt::TooLittleEvidence),
         };
-        let all = [
-            ("Measured", self.diagnostics.notes.clone()),
-            ("Too little evidence", missing),
-            ("Unexplained", self.doubts(Doubt::Unexplained)),
-        ];
+        let all = [("Too little evidence", missing), ("Unexplained", self.doubts(Doubt::Unexplained))];
         all.into_iter().filter(|(_, lines)| !lines.is_empty())
     }
 }

@@ -1,6 +1,7 @@
 //! `results.edn`: the machine-readable verdict.
 
 use super::RunInfo;
+use super::summary::decision;
 use crate::guarantees::Invariant;
 use crate::history::{Map, Value};
 use crate::judge::{Check, Checker, Doubt, Validity, Verdict, Violation};
@@ -22,11 +23,12 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
     let diagnostics = &verdict.diagnostics;
     let of_harness = [&diagnostics.harness[..], &diagnostics.missing_evidence].concat();
     let unexplained = verdict.doubts(Doubt::Unexplained);
+    let measured = [&diagnostics.notes[..], &diagnostics.measurements].concat();
     let messages = [
         (":trouble-of-nodes", &diagnostics.system),
         (":trouble-of-harness", &of_harness),
         (":unexplained", &unexplained),
-        (":measured", &diagnostics.notes),
+        (":measured", &measured),
     ];
     lines.extend(verdict.reason.iter().map(|reason| (":reason", Value::from(reason.as_str()).to_string())));
     lines.extend(messages.into_iter().map(|(key, messages)| (key, Value::from(messages.clone()).to_string())));
@@ -42,7 +44,7 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
     lines.push((":checks", format!("{{{}}}", checks.join("\n          "))));
     lines.push((":linearizability", linearizability(verdict).to_string()));
     if !verdict.checkers.is_empty() {
-        lines.push((":checkers", Value::Vec(verdict.checkers.iter().map(checker).collect()).to_string()));
+        lines.push((":checkers", Value::Vec(verdict.all_checkers().iter().map(checker).collect()).to_string()));
     }
 
     let lines: Vec<String> = lines.into_iter().map(|(key, value)| format!("{key} {value}")).collect();
@@ -90,9 +92,13 @@ fn violations(violations: &[Violation]) -> Value {
 
 fn linearizability(verdict: &Verdict) -> Value {
     let found = verdict.linearizability();
+    let (validity, checkers) = decision(verdict);
+    // The key has one name. It is that of this crate's checker, unless only others came to this verdict.
+    let own = verdict.own_checker().name;
+    let checker = if checkers.contains(&own) { &own } else { checkers.first().unwrap_or(&own) };
     let map = Value::Map(Map::new())
-        .with("valid?", valid(found.validity))
-        .with("checker", verdict.own_checker().name)
+        .with("valid?", valid(validity))
+        .with("checker", checker.as_str())
         .with("anomalies", violations(&found.violations));
     match &found.note {
         Some(note) => map.with("note", note.as_str()),

@@ -1,6 +1,7 @@
-//! The report as a self-contained HTML page: what failed, a picture of the run, the checks,
-//! violation traces with the nodes' logs, a lease timeline for each shard, and latency and throughput plots.
+//! The report as a self-contained HTML page: the checks, the anomalies with the nodes' logs, links to the run's files,
+//! a picture of the run, a lease timeline for each shard, and latency and throughput plots.
 
+mod files;
 mod overview;
 mod plots;
 mod scale;
@@ -8,25 +9,26 @@ mod scale;
 mod tests;
 mod timeline;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use super::RunInfo;
+use super::anomalies::Anomaly;
 use super::availability::longest_outage;
-use super::failures::{Failure, Instance, circumstances, failures};
-use super::properties::properties;
-use super::text::{counts, op_line};
-use super::trace::EXCERPT_NOTE;
-use super::{RunInfo, failing_trace};
+use super::excerpt::{Excerpt, Kind};
+use super::summary::{Summary, counts};
 use crate::availability::{Availability, Recovery};
 use crate::facts::Facts;
 use crate::faults::spans::spans;
 use crate::guarantees::Invariant;
 use crate::history::{Op, seconds};
-use crate::judge::{Verdict, Violation};
+use crate::judge::{Checker, Finding, Subject, Verdict, Violation};
 use crate::periods::Periods;
+pub use files::url_path;
 use timeline::TimelineInput;
 
-/// The number of kinds of violation that are shown with a trace.
-const MAX_TRACES: usize = 20;
+/// The number of anomalies that are shown with an excerpt, besides the first of each invariant.
+const MAX_EXCERPTS: usize = 10;
 /// How long before and after a violation log lines are shown, in nanoseconds.
 const LOG_MARGIN: i64 = 1_000_000_000;
 /// The maximum number of log lines per node and violation.
@@ -54,17 +56,20 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> S
     let faults: Periods = spans.iter().map(|span| (span.from, span.to)).collect();
     let faults = faults.as_slice();
     let violations: Found<'_> = verdict.violations().collect();
-    let failures = failures(verdict);
+    let summary = Summary::new(verdict, ops);
     let input = TimelineInput { facts: &facts, faults, violations: &violations };
 
     let mut page = head(run, verdict, ops);
-    page.push_str(&what_failed(&failures, ops));
+    let _ = writeln!(page, "<h2>Linearizability</h2>\n<pre>{}\n</pre>", escape(&summary.headline.join("\n")));
+    page.push_str(&checks(&summary));
+    page.push_str(&checkers(&summary.checkers));
+    page.extend(verdict.titled_doubts().map(|(title, lines)| list(title, &lines)));
+    page.extend(run.folder.iter().map(|folder| files::links(folder.as_ref())));
     page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));
     page.push_str(&availability(&verdict.availability));
-    page.push_str(&checks(verdict));
-    page.push_str(&checkers(verdict));
-    page.push_str(&articles(&failures, verdict, ops, logs));
-    page.push_str(&remarks(verdict));
+    page.push_str(&anomalies(&summary, verdict, ops, logs));
+    page.push_str(&list("Notes", &verdict.diagnostics.notes));
+    page.push_str(&list("Measured", &verdict.diagnostics.measurements));
 
     page.push_str(
         "<h2>Leases</h2>\n<p class=soft>Colors identify workers, numbers are fences, shaded areas are faults, and triangles are \
@@ -101,43 +106,22 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
          </head>\n<body>\n<h1><span class={word}>{word}</span> {title}</h1>\n<p class=settings>\n",
         include_str!("html/page.css")
     );
-    for (name, value) in rows.into_iter().chain(run.origin()) {
+    let folder = run.folder.clone().map(|folder| ("Folder", folder));
+    for (name, value) in rows.into_iter().chain(run.origin()).chain(folder) {
         let _ = writeln!(out, "<span><small>{name}</small> {}</span>", escape(&value));
     }
     out.push_str("</p>\n");
     out
 }
 
-fn checkers(verdict: &Verdict) -> String {
-    if verdict.checkers.is_empty() {
-        return String::new();
-    }
+fn checkers(checkers: &[Checker]) -> String {
     let mut out = "<h2>Checkers</h2>\n<table>\n".to_owned();
-    for checker in &verdict.checkers {
+    for checker in checkers {
         let word = checker.validity.word();
         let _ =
             writeln!(out, "<tr><th>{}<td class={word}>{word}<td>{}", escape(&checker.name), escape(&checker.detail));
     }
     out + "</table>\n"
-}
-
-fn what_failed(failures: &[Failure<'_>], ops: &[Op]) -> String {
-    if failures.is_empty() {
-        return String::new();
-    }
-    let mut out = "<h2>What failed</h2>\n<ul class=failures>\n".to_owned();
-    for failure in failures {
-        let heading = escape(&failure.heading());
-        let _ = match failure.earliest {
-            Some(Instance { number, .. }) => {
-                write!(out, "<li><a class=FAIL href=\"#violation-{number}\">{heading}</a>")
-            }
-            None => write!(out, "<li><span class=FAIL>{heading}</span>"),
-        };
-        let around = failure.earliest.map(|first| circumstances(ops, first.violation)).unwrap_or_default();
-        let _ = writeln!(out, "<br>{}<br><small>{}</small>", escape(failure.message), escape(&around.join("; ")));
-    }
-    out + "</ul>\n"
 }
 
 fn availability(availability: &Availability) -> String {
@@ -158,73 +142,94 @@ fn availability(availability: &Availability) -> String {
     out + "</table>\n</details>\n"
 }
 
-fn checks(verdict: &Verdict) -> String {
+fn checks(summary: &Summary<'_>) -> String {
     let mut out = "<h2>Invariants</h2>\n<table>\n<tr><th>Invariant<th>Status<th>Checks<th>Note\n".to_owned();
-    for rows in properties(verdict) {
+    for rows in [&summary.main_rows, &summary.other_rows] {
         out.push_str("<tbody>\n");
         for row in rows {
             let word = row.word();
             let _ = write!(out, "<tr><td>{}<td class=\"{word}\">{word}", row.property.title());
-            let _ = writeln!(out, "<td class=n>{}<td><small>{}</small>", row.count, escape(&row.note));
+            let _ = write!(out, "<td class=n>{}<td>", row.count);
+            if !row.anomalies.is_empty() {
+                let _ = write!(out, "<a href=\"#anomalies\">{}</a> ", row.anomalies);
+            }
+            let _ = writeln!(out, "<small>{}</small>", escape(&row.note));
         }
     }
     out + "</table>\n"
 }
 
-/// The verdict's doubts and measurements.
-fn remarks(verdict: &Verdict) -> String {
-    let mut out = String::new();
-    for (title, lines) in verdict.remarks() {
-        let lines: String = lines.iter().map(|line| format!("<li>{}\n", escape(line))).collect();
-        let _ = writeln!(out, "<h2>{title}</h2>\n<ul>\n{lines}</ul>");
-    }
-    out
-}
-
-/// Renders the earliest violation of each kind with its trace. The others go into a collapsed list.
-fn articles(failures: &[Failure<'_>], verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
-    let traced: Vec<Instance<'_>> = failures.iter().filter_map(|failure| failure.earliest).take(MAX_TRACES).collect();
-    if traced.is_empty() {
+/// A heading with its entries. Without entries there is no heading.
+fn list(title: &str, entries: &[String]) -> String {
+    if entries.is_empty() {
         return String::new();
     }
-    let mut out = "<h2>Violations</h2>\n".to_owned();
-    for &Instance { number, id, violation } in &traced {
-        out.push_str(&article(number, id, violation, verdict, ops, logs));
+    let entries: String = entries.iter().map(|entry| format!("<li>{}\n", escape(entry))).collect();
+    format!("<h2>{title}</h2>\n<ul>\n{entries}</ul>\n")
+}
+
+/// The earliest anomalies have an excerpt. So does the first of each invariant, so that a frequent symptom cannot hide
+/// a rare cause. The others go into a collapsed list.
+fn anomalies(summary: &Summary<'_>, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
+    if summary.anomalies.is_empty() {
+        return String::new();
     }
-    let others: Vec<_> =
-        verdict.violations().enumerate().filter(|(n, _)| traced.iter().all(|t| t.number != *n)).collect();
-    if !others.is_empty() {
-        let _ =
-            writeln!(out, "<details><summary>{} further violations of the kinds above</summary>\n<ul>", others.len());
-        for (n, (id, Violation { message, ops, time })) in others {
-            let (message, time) = (escape(message), seconds(*time));
-            let _ = writeln!(out, "<li id=violation-{n}><b>{id}</b> {message} <small>at {time}, ops {ops:?}</small>");
+    let mut out = "<h2 id=anomalies>Failing operations</h2>\n".to_owned();
+    out.extend(summary.consequences().map(|line| format!("<p>{line}</p>\n")));
+
+    let mut seen_ids = BTreeSet::new();
+    let mut others = Vec::new();
+    for (position, anomaly) in summary.anomalies.iter().enumerate() {
+        let known = seen_ids.len();
+        seen_ids.extend(anomaly.findings.iter().map(Finding::id));
+        let heading = escape(&anomaly.heading(position, summary.anomalies.len()));
+        let findings = findings(anomaly);
+        if position < MAX_EXCERPTS || seen_ids.len() > known {
+            let excerpt = excerpt(&Excerpt::of(anomaly, verdict, ops), logs);
+            let _ = writeln!(out, "<article>\n<h3>{heading}</h3>\n{findings}{excerpt}</article>");
+        } else {
+            others.push(format!("<p>{heading}</p>\n{findings}"));
         }
-        out.push_str("</ul>\n</details>\n");
+    }
+
+    if !others.is_empty() {
+        let _ = writeln!(out, "<details><summary>{} more</summary>\n{}</details>", others.len(), others.concat());
     }
     out
 }
 
-fn article(n: usize, id: Invariant, violation: &Violation, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
-    let mut out = format!("<article id=violation-{n}>\n<p><b>{id}</b> {}</p>\n", escape(&violation.message));
-    let offending = violation.ops.last();
-    let trace = failing_trace(ops, verdict, id, violation);
-    out.push_str("<pre>");
-    for op in &trace.ops {
-        let line = escape(&op_line(op));
-        let marked = if offending == Some(&op.index) { format!("<mark>{line}</mark>") } else { line };
-        let _ = writeln!(out, "{:>7}  {marked}", op.index);
+/// What each checker said about an anomaly. The pictures link to these entries.
+fn findings(anomaly: &Anomaly<'_>) -> String {
+    let mut out = "<ul class=findings>\n".to_owned();
+    for finding in &anomaly.findings {
+        let message = escape(finding.message);
+        let checker = escape(finding.checker);
+        let _ = match finding.subject {
+            Subject::Violation { number, id, violation: Violation { ops, .. } } => {
+                writeln!(out, "<li id=violation-{number}><b>{id}</b> {message} <small>{checker}, ops {ops:?}</small>")
+            }
+            Subject::Node | Subject::Checker => writeln!(out, "<li>{message} <small>{checker}</small>"),
+        };
     }
-    out.push_str("</pre>\n");
-    if !trace.fails_alone {
-        let _ = writeln!(out, "<p>{EXCERPT_NOTE}</p>");
+    out + "</ul>\n"
+}
+
+fn excerpt(excerpt: &Excerpt, logs: &[NodeLog]) -> String {
+    let of_ops = excerpt.lines.iter().filter(|line| matches!(line.kind, Kind::Op(_) | Kind::OffendingOp(_)));
+    let times = of_ops.map(|line| line.time);
+    let Some((from, to)) = times.clone().min().zip(times.max()) else { return String::new() };
+
+    let mut out = "<pre>".to_owned();
+    for line in &excerpt.lines {
+        let text = escape(&line.text);
+        let _ = match line.kind {
+            Kind::Op(index) => writeln!(out, "{index:>7}  {text}"),
+            Kind::OffendingOp(index) => writeln!(out, "{index:>7}  <mark>{text}</mark>"),
+            Kind::ActiveFault | Kind::PastFault => writeln!(out, "{:>7}  <b>{text}</b>", ""),
+        };
     }
-    let times = trace.ops.iter().map(|op| op.time);
-    if let (Some(from), Some(to)) = (times.clone().min(), times.max()) {
-        out.push_str(&logged(logs, from.saturating_sub(LOG_MARGIN), to.saturating_add(LOG_MARGIN)));
-    }
-    out.push_str("</article>\n");
-    out
+    let _ = writeln!(out, "</pre>\n<p class=soft>{}</p>", escape(&excerpt.note));
+    out + &logged(logs, from.saturating_sub(LOG_MARGIN), to.saturating_add(LOG_MARGIN))
 }
 
 /// Each node's log lines in a time span. Only the last lines are kept, because they are nearest to the offending op.

@@ -1,15 +1,20 @@
-//! The rows of the report's table. The eight main properties are always listed, whether or not the run checked them.
+//! The rows of the report's table. The main properties are always listed, whether or not the run checked them.
 
 use crate::guarantees::{Invariant, Property};
 use crate::judge::{Check, Validity, Verdict};
 
+/// The table begins with a row for each of these.
+static FIRST_ROWS: [Invariant; 4] = [Invariant::S1, Invariant::S2, Invariant::S3, Invariant::S4];
+
 pub(super) struct Row {
     pub(super) property: Property,
     /// `None` if the property was not checked.
-    status: Option<Validity>,
+    pub(super) status: Option<Validity>,
     pub(super) count: u64,
     /// The reason for the status, or a remark. May be empty.
     pub(super) note: String,
+    /// How many anomalies fail the row, and since when. Empty unless it failed.
+    pub(super) anomalies: String,
 }
 
 impl Row {
@@ -20,13 +25,13 @@ impl Row {
 
 /// The ids of the main properties whose row says FAIL.
 pub fn failed_properties(verdict: &Verdict) -> Vec<String> {
-    let [main, _] = properties(verdict);
+    let main = main_properties(verdict);
     main.iter().filter(|row| row.status == Some(Validity::False)).map(|row| row.property.id.to_owned()).collect()
 }
 
 /// The id and the count of each main property and each invariant whose status is PASS.
 pub fn passed_checks(verdict: &Verdict) -> impl Iterator<Item = (&'static str, u64)> {
-    let [main, _] = properties(verdict);
+    let main = main_properties(verdict);
     let main = main.into_iter().filter(|row| row.status == Some(Validity::True));
     // Other checkers decide linearizability too, so only its row counts.
     let checks = verdict.checks.iter().filter(|check| check.id != Invariant::L);
@@ -34,16 +39,27 @@ pub fn passed_checks(verdict: &Verdict) -> impl Iterator<Item = (&'static str, u
     main.map(|row| (row.property.id, row.count)).chain(passed.map(|check| (check.id.id(), check.count)))
 }
 
-/// The eight main properties, and the run's other checks.
-pub(super) fn properties(verdict: &Verdict) -> [Vec<Row>; 2] {
+/// The rows that every report has, and those of the run's other checks.
+pub(super) fn table(verdict: &Verdict) -> [Vec<Row>; 2] {
+    let first = FIRST_ROWS.iter().map(|id| row(verdict, Property::of(id)));
+    let is_among_first = |row: &Row| row.property.invariants.iter().all(|id| FIRST_ROWS.contains(id));
+    let remaining = main_properties(verdict).into_iter().filter(|row| !is_among_first(row));
+
+    let others = Property::others(|id| verdict.check(id).is_some());
+    [first.chain(remaining).collect(), others.map(|property| row(verdict, property)).collect()]
+}
+
+pub(super) fn linearizability(verdict: &Verdict) -> Row {
+    row(verdict, Property::of(&Invariant::L))
+}
+
+fn main_properties(verdict: &Verdict) -> [Row; 8] {
     let mut main = Property::MAIN.map(|property| row(verdict, property));
     let of_scan = main.iter_mut().filter(|row| row.property.invariants == [Invariant::S9]);
     for (row, half) in of_scan.zip(&verdict.scan) {
         narrow_to_half(row, verdict, half);
     }
-
-    let others = Property::others(|id| verdict.check(id).is_some());
-    [main.into(), others.map(|property| row(verdict, property)).collect()]
+    main
 }
 
 fn status(check: &Check) -> Option<Validity> {
@@ -65,14 +81,17 @@ fn row(verdict: &Verdict, property: Property) -> Row {
     let parts: Vec<Option<Validity>> = checks.map(|check| check.and_then(status)).collect();
     let worst = parts.iter().flatten().copied().max();
     let status = worst.filter(|worst| *worst != Validity::True || !parts.contains(&None));
-    let mut row = Row { property, status, count, note: notes.join("; ") };
+    let mut row = Row { property, status, count, note: notes.join("; "), anomalies: String::new() };
 
-    for checker in &verdict.checkers {
-        let is_about_it = checker.guarantee.is_some_and(|id| property.invariants.contains(&id));
-        if is_about_it && checker.validity > row.status.unwrap_or(Validity::True) {
-            row.status = Some(checker.validity);
-            row.note = format!("{}: {}", checker.name, checker.detail);
-        }
+    let is_violated = verdict.findings().any(|finding| property.invariants.iter().any(|&id| finding.violates(id)));
+    let undecided = verdict.checkers.iter().find(|checker| {
+        checker.validity == Validity::Unknown && checker.guarantee.is_some_and(|id| property.invariants.contains(&id))
+    });
+    if is_violated {
+        row.status = Some(Validity::False);
+    } else if let Some(checker) = undecided.filter(|_| row.status != Some(Validity::Unknown)) {
+        row.status = Some(Validity::Unknown);
+        row.note = format!("{}: {}", checker.name, checker.detail);
     }
     row
 }

@@ -1,3 +1,6 @@
+mod agreement;
+mod layout;
+
 use super::*;
 use crate::guarantees::Invariant;
 use crate::history::{Op, OpType, Value, read_str};
@@ -57,15 +60,14 @@ fn report_header_has_the_standard_layout() {
         "Nodes: 3            Duration: 60.0s        Concurrency: 10",
         "Operations: 5 (5/0/0)                      Nemesis: pause-random-node",
         "Result: FAIL        Seed: 1774             Schedule: 9f3c000000000000",
-        "Calls: 5 succeeded, 0 were rejected or failed, 0 have an unknown outcome",
         "",
-        "What failed:",
-        "  S2 Fence monotonicity: once, at 0.010 s",
+        "Linearizability:",
+        "  Valid history: no     Checker: wgl     Anomalies: 1",
     ];
-    assert_eq!(lines(&bad())[..9], expected);
+    assert_eq!(lines(&bad())[..8], expected);
 }
 
-/// The status, count and note in each row of the table with this title.
+/// The status, count and anomalies in the row of the table with this title.
 fn row(report: &str, title: &str) -> String {
     let line =
         report.lines().find(|line| line.starts_with(&format!("│ {title}"))).unwrap_or_else(|| panic!("{report}"));
@@ -73,23 +75,32 @@ fn row(report: &str, title: &str) -> String {
 }
 
 #[test]
-fn every_report_lists_the_eight_properties() {
+fn every_report_lists_the_main_properties() {
     let ops = bad();
     let scan_skipped = Some("the nodes share no folder".to_owned());
     let verdict = judged(&ops).with_diagnostics(Diagnostics { scan_skipped, ..Diagnostics::default() });
     let (report, page) = (text(&run(), &verdict, &ops), html(&run(), &verdict, &ops, &[]));
     for (title, start) in [
-        ("Linearizability (L)", "FAIL|4|"),
-        ("Fences and exclusivity (S1, S2)", "FAIL|2|"),
-        ("Gossip convergence (G1)", "not checked|0|the history has no gossip views"),
-        ("Gossip speed, O(log n) (G2)", "not checked|0|no bound applies"),
-        ("Terminal states (S3)", "not checked|0|no call tested it before the first violation"),
-        ("Split coverage (S4)", "not checked|0|no call tested it before the first violation"),
-        ("Exactly-once commit (S9)", "not checked|0|the nodes share no folder"),
-        ("No missed or duplicate secret (S9)", "not checked|0|the nodes share no folder"),
+        ("Lease exclusivity (S1)", "PASS|1|"),
+        ("Fence monotonicity (S2)", "FAIL|1|1 anomaly, from 0.010 s"),
+        ("Terminal irreversibility (S3)", "not checked|0|"),
+        ("Shard coverage (S4)", "not checked|0|"),
+        ("Linearizability (L)", "FAIL|4|1 anomaly"),
+        ("Gossip convergence (G1)", "not checked|0|"),
+        ("Gossip speed, O(log n) (G2)", "not checked|0|"),
+        ("Exactly-once commit (S9)", "not checked|0|"),
+        ("No missed or duplicate secret (S9)", "not checked|0|"),
     ] {
         assert!(row(&report, title).starts_with(start), "{title}: {report}");
         assert!(page.contains(&format!("<td>{title}<td")), "{title}");
+    }
+    for note in [
+        "G1 not checked: the history has no gossip views",
+        "G2 not checked: no bound applies",
+        "not checked: no call tested it before the first violation",
+        "S9 not checked: the nodes share no folder",
+    ] {
+        assert!(report.contains(note), "{note}: {report}");
     }
 }
 
@@ -103,7 +114,7 @@ fn each_half_of_the_scan_check_has_its_own_status() {
             TestCall::new("read-report", scan()).last().out("scanned", edn(scanned)).out("found", edn(found)).into(),
         ]);
         let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
-        [row(&report, "Exactly-once commit"), row(&report, "No missed")]
+        ["Exactly-once commit", "No missed"].map(|title| row(&report, title)[.."PASS|2|".len()].to_owned())
     };
     assert_eq!(halves(r#"["a" "b"]"#, r#"[["a" "key"]]"#), ["PASS|2|", "PASS|1|"]);
     assert_eq!(halves(r#"["a" "b" "b"]"#, r#"[["a" "key"]]"#), ["FAIL|2|", "PASS|1|"]);
@@ -119,11 +130,9 @@ fn check_without_comparisons_does_not_pass() {
     };
     let ops = bad();
     let report = text(&run(), &judge(&ops[..6], &options).unwrap(), &ops[..6]);
-    assert_eq!(
-        row(&report, "Gossip convergence"),
-        "not checked|0|required, but the history has no gossip views to compare"
-    );
-    assert_eq!(row(&report, "Faults took effect"), "UNKNOWN|0|no kill took effect");
+    assert!(report.contains("G1 not checked: required, but the history has no gossip views to compare"), "{report}");
+    assert_eq!(row(&report, "Faults took effect"), "UNKNOWN|0|");
+    assert!(report.contains("F: no kill took effect"), "{report}");
     assert!(report.contains("Result: UNKNOWN"), "{report}");
 }
 
@@ -132,28 +141,11 @@ fn trace_is_small_and_marks_the_offending_op_with_its_node() {
     let mut ops = bad();
     ops[10].ext.set("node", "n2".into());
     let lines = lines(&ops);
-    let trace: Vec<&String> =
-        lines.iter().skip_while(|l| *l != "Failing operations:").skip(1).take_while(|l| l.starts_with("  ")).collect();
-    assert_eq!(trace.len(), 5, "two calls and the violation: {trace:#?}");
-    assert_eq!(trace[0], "    0.007 s :invoke acquire s b");
-    assert!(trace[3].ends_with(" (node n2)"), "{trace:#?}");
-    assert!(trace[4].contains("VIOLATION S2: shard s: no linearization explains the checkpoint"));
-}
-
-#[test]
-fn only_nearby_faults_are_shown() {
-    let node = |name| Value::from(vec![name]);
-    let faults = [("kill", node("n1")), ("start", node("n1")), ("pause", node("n2"))];
-    let mut steps: Vec<TestStep> = faults.map(|(f, value)| TestStep::Nemesis(f, value)).into();
-    steps.extend([acquire("a", 2).into(), acquire("b", 1).into()]);
-    let mut ops = history(&steps);
-    ops[2..].iter_mut().for_each(|op| op.time += 10_000_000_000);
-    let report = lines(&ops).join("\n");
-    let summary = report.split("Failing operations").next().unwrap();
-    assert!(
-        summary.contains("fault: pause [\"n2\"] from 10.002 s to the end") && !summary.contains("kill"),
-        "{report}"
-    );
+    let trace: Vec<&String> = lines.iter().filter(|line| line.starts_with("    0.")).collect();
+    assert_eq!(trace.len(), 5, "two calls and a fault: {trace:#?}");
+    assert_eq!(trace[1], "    0.007 s :invoke acquire s b");
+    let marked = " (node n2)\n    ↑ VIOLATION S2: shard s: no linearization explains the checkpoint";
+    assert!(lines.join("\n").contains(marked), "{lines:#?}");
 }
 
 #[test]
@@ -179,7 +171,7 @@ fn trace_that_does_not_fail_alone_is_marked_as_an_excerpt() {
     let calls = [acquire("a", 1), acquire("b", 5).input("shard", "t"), checkpoint("a", 1, "20")];
     let ops = history(&calls.map(TestStep::from));
     let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
-    assert!(report.contains("VIOLATION S1") && report.contains("(excerpt:"), "{report}");
+    assert!(report.contains("VIOLATION S1") && report.contains("only with the rest of the history"), "{report}");
 }
 
 #[test]
@@ -191,40 +183,11 @@ fn passing_run_has_no_trace() {
 }
 
 #[test]
-fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
-    let ops = bad();
-    let mut verdict = judge(&ops[..6], &Options::default()).unwrap();
-    let found = |message: String, second: i64| Violation { message, ops: vec![1], time: second * 1_000_000_000 };
-    verdict.checks[0].violations = vec![found("shard s7: two holders".into(), 9)];
-    verdict.checks[0].violations.extend((2..500).rev().map(|n| found(format!("the clock runs ahead at entry {n}"), n)));
-    let system = ["n1 ended by itself", "n2.log:7: disk error", "n3 ended by itself"].map(str::to_owned).into();
-    let elle = Checker::new("Elle", Validity::False, "a cycle".into());
-    let verdict = verdict.with_checkers(vec![elle]).with_diagnostics(Diagnostics { system, ..Diagnostics::default() });
-    let report = text(&run(), &verdict, &ops);
-    let summary = report.lines().skip_while(|line| *line != "What failed:").skip(1).take_while(|line| !line.is_empty());
-    let expected = [
-        "  Node failures: 2 times",
-        "    n1 ended by itself",
-        "  Node failures",
-        "    n2.log:7: disk error",
-        "  S1 Lease exclusivity: 498 times, first at 2.000 s",
-        "    the clock runs ahead at entry 2",
-        "  S1 Lease exclusivity: once, at 9.000 s",
-        "    shard s7: two holders",
-        "  Checker Elle",
-        "    a cycle",
-    ];
-    assert_eq!(summary.filter(|line| !line.starts_with("      ")).collect::<Vec<_>>(), expected);
-    let listed = |stored| text(&RunInfo { stored, ..run() }, &verdict, &ops).matches(" at op ").count();
-    assert_eq!([true, false].map(listed), [0, 499], "without results.edn, the report lists every violation");
-}
-
-#[test]
 fn a_guarantee_fails_if_another_checker_reports_it() {
     let fences = |validity, guarantee| {
         let checker = Checker { guarantee, ..Checker::new("contract", validity, "entry 320: S2: text".into()) };
         let verdict = judge(&[], &Options::default()).unwrap().with_checkers(vec![checker]);
-        row(&text(&run(), &verdict, &[]), "Fences")
+        row(&text(&run(), &verdict, &[]), "Fence")
     };
     assert!(fences(Validity::False, Some(Invariant::S2)).starts_with("FAIL"));
     assert!(fences(Validity::Unknown, Some(Invariant::S2)).starts_with("UNKNOWN"));
@@ -239,10 +202,10 @@ fn durability_does_not_pass_if_a_node_failed() {
     let durability = |system: Vec<String>| {
         let verdict = judge(&ops, &Options::default()).unwrap();
         let verdict = verdict.with_diagnostics(Diagnostics { system, ..Diagnostics::default() });
-        row(&text(&run(), &verdict, &ops), "Durability")
+        text(&run(), &verdict, &ops)
     };
-    assert_eq!(durability(Vec::new()), "PASS|1|");
-    assert!(durability(vec!["n1 exited: the store is damaged".into()]).starts_with("UNKNOWN|1|"));
+    assert!(durability(Vec::new()).lines().any(|line| line.contains("Also passed") && line.contains("Durability")));
+    assert!(row(&durability(vec!["n1 exited: the store is damaged".into()]), "Durability").starts_with("UNKNOWN|1|"));
 }
 
 #[test]
@@ -275,22 +238,6 @@ fn trace_omits_unneeded_indeterminate_calls() {
     assert!(trace.fails_alone);
     let fs: Vec<&str> = trace.ops.iter().filter(|op| op.typ == OpType::Invoke).map(|op| op.f.as_str()).collect();
     assert_eq!(fs, ["acquire", "read-shard"]);
-}
-
-#[test]
-fn a_failed_run_never_reports_zero_anomalies() {
-    let ops = history(&[acquire("a", 1).into()]);
-    let verdict = judge(&ops, &Options::default()).unwrap();
-    assert!(text(&run(), &verdict, &ops).contains("Anomalies: 0"));
-    let diagnostics = Diagnostics { system: vec!["n1 crashed".into(), "n2 crashed".into()], ..Diagnostics::default() };
-    assert!(text(&run(), &verdict.clone().with_diagnostics(diagnostics), &ops).contains("Anomalies: 2"));
-    let knossos = Checker::new("Knossos", Validity::False, "3 <shards>".into());
-    let verdict = verdict.with_checkers(vec![knossos]);
-    let report = text(&run(), &verdict, &ops);
-    for line in ["Result: FAIL", "Anomalies: 1", "Checkers:\n  Knossos        FAIL     3 <shards>\n"] {
-        assert!(report.contains(line), "{report}");
-    }
-    assert!(html(&run(), &verdict, &ops, &[]).contains("Knossos<td class=FAIL>FAIL<td>3 &lt;shards&gt;"));
 }
 
 #[test]

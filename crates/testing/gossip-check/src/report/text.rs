@@ -1,15 +1,16 @@
 //! The text report, which has the same format for simulator, local and Jepsen runs.
 
-use std::fmt::Write as _;
+mod failures;
+mod lines;
 
+use super::RunInfo;
+use super::anomalies::distinct;
 use super::availability::{longest_outage, recoveries};
-use super::failures::{Failure, Instance, circumstances, failures};
-use super::properties::properties;
-use super::trace::EXCERPT_NOTE;
-use super::{RunInfo, failing_trace};
-use crate::guarantees::Invariant;
-use crate::history::{Op, OpType, Value, name, seconds};
-use crate::judge::{Checker, Validity, Verdict, Violation};
+use super::properties::Row;
+use super::summary::{Summary, counts};
+use crate::history::Op;
+use crate::judge::{Checker, Validity, Verdict};
+use lines::{WIDTH, list, section, shorten, wrap};
 
 /// The widths of the header's first two columns.
 const HEAD: [usize; 2] = [20, 23];
@@ -17,34 +18,40 @@ const HEAD: [usize; 2] = [20, 23];
 /// Widths of the columns of the table, without the lines between them.
 const TABLE: [usize; 3] = [36, 13, 9];
 
-/// The number of kinds of violation whose operations are shown.
-const MAX_TRACES: usize = 3;
+/// The width of the column of the checkers' names.
+const CHECKER_NAME: usize = 15;
+
+/// The length of a report without its failures, so that the two lines which a tier may print below it make 45.
+/// Only what did not pass can make a report longer.
+const MAX_LINES: usize = 44;
+/// The lines that failures may add.
+const FAILURE_LINES: usize = 25;
 
 /// The whole report, ending in a line break.
 pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
-    let mut lines = head(run, verdict, ops);
-    let [_, ok, fail, info] = counts(ops);
-    lines.push(format!("Calls: {ok} succeeded, {fail} were rejected or failed, {info} have an unknown outcome"));
-    lines.extend(run.origin().map(|(label, value)| format!("{label}: {value}")));
-    let failures = failures(verdict);
-    lines.extend(what_failed(&failures, ops));
-    lines.extend(traces(&failures, verdict, ops));
-    lines.extend(linearizability(verdict));
-    lines.extend(checkers(&verdict.checkers));
-    lines.extend(table(verdict));
-    lines.push(longest_outage(&verdict.availability));
-    lines.extend(recoveries(&verdict.availability).iter().map(|line| format!("  {line}")));
-    if !run.stored {
-        lines.extend(all_violations(verdict));
+    let summary = Summary::new(verdict, ops);
+
+    let mut top = head(run, verdict, ops);
+    top.push(String::new());
+    top.extend(section("Linearizability", &summary.headline));
+    top.push(String::new());
+    top.extend(table(&summary, verdict.validity, run.stored));
+
+    // A passing report has no doubts. Each stays on one line, so that it can be searched for.
+    let mut bottom = Vec::new();
+    for (title, doubts) in verdict.titled_doubts() {
+        bottom.push(format!("{title}:"));
+        bottom.extend(doubts.iter().map(|doubt| format!("  {doubt}")));
     }
-    lines.push("Reproduction:".to_owned());
-    lines.push(format!("  {}", run.repro));
-    for (title, messages) in verdict.remarks() {
-        lines.extend([String::new(), format!("{title}:")]);
-        lines.extend(messages.iter().map(|line| format!("  {line}")));
-    }
-    lines.extend([String::new(), format!("Verdict: {}", conclusion(verdict))]);
-    lines.iter().fold(String::new(), |mut text, line| {
+    bottom.extend(["Reproduction:".to_owned(), format!("  {}", run.repro)]);
+    bottom.extend([String::new(), format!("Verdict: {}", conclusion(verdict))]);
+
+    let room = MAX_LINES.saturating_sub(top.len() + bottom.len());
+    let details = details(run, verdict, &summary.checkers, room);
+    let room = (MAX_LINES + FAILURE_LINES).saturating_sub(top.len() + details.len() + bottom.len());
+    let failures = failures::sections(&summary, verdict, ops, run.stored, room);
+
+    [top, failures, details, bottom].concat().iter().fold(String::new(), |mut text, line| {
         text.push_str(line.trim_end());
         text.push('\n');
         text
@@ -60,36 +67,32 @@ fn conclusion(verdict: &Verdict) -> &'static str {
     }
 }
 
-/// Counts client operations: total, ok, failed and indeterminate.
-pub(super) fn counts(ops: &[Op]) -> [usize; 4] {
-    let of = |typ| ops.iter().filter(|op| op.is_client() && op.typ == typ).count();
-    let all = of(OpType::Invoke);
-    let ok = of(OpType::Ok);
-    let fail = of(OpType::Fail);
-    [all, ok, fail, all.saturating_sub(ok + fail)]
-}
-
 fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     let [a, b] = HEAD;
     let title = format!("{} — {}", run.title, run.workload);
+    let rule = "═".repeat(title.chars().count().min(WIDTH));
     let [all, ok, fail, info] = counts(ops);
     let nodes = format!("Nodes: {}", run.nodes.len());
     let duration = format!("Duration: {:.1}s", run.duration_s);
     let operations = format!("Operations: {all} ({ok}/{fail}/{info})");
     let result = format!("Result: {}", verdict.validity.word());
     let seed = format!("Seed: {}", run.seed);
-    let rule = "═".repeat(title.chars().count());
-    if run.nodes.is_empty() {
+
+    let mut lines = if run.nodes.is_empty() {
         // A history file on its own has no run settings to print.
-        return vec![title, rule, format!("{}{operations}", column(&duration, a)), result];
-    }
-    vec![
-        title,
-        rule,
-        format!("{}{}Concurrency: {}", column(&nodes, a), column(&duration, b), run.concurrency),
-        format!("{}Nemesis: {}", column(&operations, a + b), run.nemesis),
-        format!("{}{}Schedule: {}", column(&result, a), column(&seed, b), run.schedule_digest),
-    ]
+        vec![title, rule, format!("{}{operations}", column(&duration, a)), result]
+    } else {
+        vec![
+            title,
+            rule,
+            format!("{}{}Concurrency: {}", column(&nodes, a), column(&duration, b), run.concurrency),
+            format!("{}Nemesis: {}", column(&operations, a + b), run.nemesis),
+            format!("{}{}Schedule: {}", column(&result, a), column(&seed, b), run.schedule_digest),
+        ]
+    };
+    lines.extend(run.origin().map(|(label, value)| format!("{label}: {value}")));
+    lines.extend(run.folder.iter().map(|folder| format!("Folder: {folder}")));
+    lines.iter().flat_map(|line| wrap(line, 2)).collect()
 }
 
 /// Pads text to a column, and leaves a gap even if it is too long.
@@ -97,23 +100,49 @@ fn column(text: &str, width: usize) -> String {
     format!("{:<width$}", format!("{text}  "))
 }
 
-fn linearizability(verdict: &Verdict) -> Vec<String> {
-    let checker = verdict.own_checker().name;
-    let valid = verdict.linearizability().validity.answer();
-    vec![
-        String::new(),
-        "Linearizability:".to_owned(),
-        format!("  Valid history: {valid}     Checker: {checker}     Anomalies: {}", verdict.anomalies()),
-    ]
+/// The table has the main rows, and any other that failed or is unknown. If the HTML has the rest, they are only named.
+fn table(summary: &Summary<'_>, validity: Validity, has_html: bool) -> Vec<String> {
+    let is_in_table = |row: &&Row| match row.status {
+        Some(Validity::False | Validity::Unknown) => true,
+        Some(Validity::True) => !has_html,
+        None => false,
+    };
+    let main: Vec<&Row> = summary.main_rows.iter().collect();
+    let (others, named): (Vec<&Row>, Vec<&Row>) = summary.other_rows.iter().partition(is_in_table);
+
+    let mut lines = vec!["Invariant checks:".to_owned()];
+    lines.extend(grid([&main, &others]));
+
+    let (passed, unchecked): (Vec<&Row>, Vec<&Row>) = named.into_iter().partition(|row| row.status.is_some());
+    lines.extend(list("  Also passed: ", passed.iter().map(|row| row.property.title())));
+
+    // The reason why a row was not checked may be the reason for an unknown verdict.
+    if has_html && validity != Validity::Unknown {
+        lines.extend(list("  Also not checked: ", unchecked.iter().map(|row| row.property.title())));
+        lines.extend(row_notes(&[main, others].concat(), &passed));
+    } else {
+        lines.extend(row_notes(&[main, others].concat(), &[passed, unchecked].concat()));
+    }
+    lines
 }
 
-fn checkers(checkers: &[Checker]) -> Vec<String> {
-    let row = |Checker { name, validity, detail, .. }: &Checker| format!("  {name:<15}{:<9}{detail}", validity.word());
-    let title = checkers.first().map(|_| "Checkers:".to_owned());
-    title.into_iter().chain(checkers.iter().map(row)).collect()
+/// Rows with the same note share a line. A row in the table needs only its id.
+fn row_notes(in_table: &[&Row], outside: &[&Row]) -> Vec<String> {
+    let by_id = in_table.iter().map(|row| (*row, row.property.invariants[0].to_string()));
+    let by_title = outside.iter().map(|row| (*row, row.property.title()));
+    let labelled: Vec<(&Row, String)> = by_id.chain(by_title).filter(|(row, _)| !row.note.is_empty()).collect();
+
+    let mut lines = Vec::new();
+    for (status, note) in distinct(labelled.iter().map(|(row, _)| (row.status, &row.note))) {
+        let sharing = labelled.iter().filter(|(row, _)| row.status == status && &row.note == note);
+        let labels = distinct(sharing.map(|(_, label)| label.as_str())).join(", ");
+        let unchecked = if status.is_none() { " not checked" } else { "" };
+        lines.extend(wrap(&format!("  {labels}{unchecked}: {note}"), 4));
+    }
+    lines
 }
 
-fn table(verdict: &Verdict) -> Vec<String> {
+fn grid(groups: [&[&Row]; 2]) -> Vec<String> {
     let [name, status, count] = TABLE;
     let rule = |left: &str, middle: &str, right: &str| {
         format!("{left}{}{right}", TABLE.map(|width| "─".repeat(width)).join(middle))
@@ -126,97 +155,60 @@ fn table(verdict: &Verdict) -> Vec<String> {
             c_width = count - 1
         )
     };
-    let mut lines = vec!["Invariant checks:".to_owned(), rule("┌", "┬", "┐"), line("Invariant", "Status", "Checks")];
-    for rows in properties(verdict).iter().filter(|rows| !rows.is_empty()) {
+
+    let mut lines = vec![rule("┌", "┬", "┐"), line("Invariant", "Status", "Checks")];
+    for rows in groups.iter().filter(|rows| !rows.is_empty()) {
         lines.push(rule("├", "┼", "┤"));
-        for row in rows {
-            lines.push(format!("{} {}", line(&row.property.title(), row.word(), &row.count.to_string()), row.note));
+        for row in *rows {
+            let cells = line(&row.property.title(), row.word(), &row.count.to_string());
+            lines.push(format!("{cells} {}", row.anomalies));
         }
     }
     lines.push(rule("└", "┴", "┘"));
     lines
 }
 
-fn what_failed(failures: &[Failure<'_>], ops: &[Op]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for failure in failures {
-        lines.push(format!("  {}", failure.heading()));
-        lines.push(format!("    {}", failure.message));
-        let around = failure.earliest.iter().flat_map(|first| circumstances(ops, first.violation));
-        lines.extend(around.map(|line| format!("      {line}")));
-    }
-    if !lines.is_empty() {
-        lines.splice(..0, [String::new(), "What failed:".to_owned()]);
-    }
-    lines
-}
-
-fn traces(failures: &[Failure<'_>], verdict: &Verdict, ops: &[Op]) -> Vec<String> {
-    let mut lines = Vec::new();
-    let earliest = failures.iter().filter_map(|failure| failure.earliest);
-    for Instance { id, violation, .. } in earliest.filter(|first| !first.violation.ops.is_empty()).take(MAX_TRACES) {
-        lines.push(String::new());
-        let trace = failing_trace(ops, verdict, id, violation);
-        for op in trace.ops {
-            lines.push(format!("  {}", op_line(op)));
-            if violation.ops.last() == Some(&op.index) {
-                lines.push(format!("    ↑ VIOLATION {id}: {}", violation.message));
-            }
-        }
-        lines.extend((!trace.fails_alone).then(|| format!("  {EXCERPT_NOTE}")));
-    }
-    if !lines.is_empty() {
-        lines.insert(1, "Failing operations:".to_owned());
-    }
-    lines
-}
-
-/// For a history that has no `results.edn` beside its report.
-fn all_violations(verdict: &Verdict) -> Vec<String> {
-    let line = |(id, violation): (Invariant, &Violation)| {
-        let at = violation.ops.last().map_or_else(String::new, |op| format!(" at op {op}"));
-        format!("  {id}{at}: {}", violation.message)
+/// The checkers, the outages and the notes, in as much detail as `room` lines allow.
+fn details(run: &RunInfo, verdict: &Verdict, checkers: &[Checker], room: usize) -> Vec<String> {
+    let outage = longest_outage(&verdict.availability);
+    // Without the HTML, no other place has the recovery times.
+    let recoveries = if run.stored { Vec::new() } else { recoveries(&verdict.availability) };
+    let recoveries: Vec<String> = recoveries.iter().flat_map(|line| wrap(&format!("  {line}"), 27)).collect();
+    let assemble = |checkers: &[String], notes: &[String]| {
+        [checkers, std::slice::from_ref(&outage), &recoveries, &section("Notes", notes)].concat()
     };
-    let title = verdict.violations().next().map(|_| "All violations:".to_owned());
-    title.into_iter().chain(verdict.violations().map(line)).collect()
+
+    let notes = &verdict.diagnostics.notes;
+    let full = assemble(&checker_rows(checkers, false), notes);
+    if full.len() <= room {
+        return full;
+    }
+
+    let compact = checker_rows(checkers, true);
+    let mut lines = assemble(&compact, notes);
+    // In a run that did not pass, any note may be the explanation. The first notes are about the run's settings.
+    let omissible = if verdict.validity == Validity::True { notes.len() } else { 0 };
+    for omitted in 1..=omissible {
+        if lines.len() > room {
+            let pointer = format!("{omitted} more in report.html");
+            lines = assemble(&compact, &[&notes[omitted..], &[pointer]].concat());
+        }
+    }
+    lines
 }
 
-/// Formats a client's op for a trace:
-/// time, operation, target, worker, main fields, log position and the node that answered.
-pub(super) fn op_line(op: &Op) -> String {
-    let mut line = format!("{:>9} {:<7} {}", seconds(op.time), format!(":{}", op.typ.name()), op.f);
-    let target = ["shard", "run", "node", "scan"].iter().find_map(|key| op.value.some(key));
-    for target in target.into_iter().chain(op.value.some("worker")) {
-        let _ = write!(line, " {}", name(target));
-    }
-    for key in ["element", "fence", "cursor", "at", "status", "version", "leader"] {
-        if let Some(value) = op.value.some(key) {
-            let _ = write!(line, " {key}={value}");
-        }
-    }
+/// A row for each checker. If `is_compact`, those that passed share their lines.
+fn checker_rows(checkers: &[Checker], is_compact: bool) -> Vec<String> {
+    let has_passed = |checker: &Checker| checker.validity == Validity::True;
+    let (shared, own): (Vec<&Checker>, Vec<&Checker>) =
+        checkers.iter().partition(|checker| is_compact && has_passed(checker));
 
-    let (milliseconds, nanoseconds) = (1e3, 1e9);
-    for (key, per_second) in [("granted", milliseconds), ("deadline", milliseconds), ("believed-until", nanoseconds)] {
-        if let Some(time) = op.value.get(key).and_then(Value::as_i64) {
-            let _ = write!(line, " {key}={:.3}s", time as f64 / per_second);
-        }
+    let mut lines = vec!["Checkers:".to_owned()];
+    for checker in own {
+        let Checker { name, validity, detail, .. } = checker;
+        let row = format!("  {}{:<9}{detail}", column(name, CHECKER_NAME), validity.word());
+        lines.extend(if has_passed(checker) { vec![shorten(&row)] } else { wrap(&row, 4) });
     }
-    if let Some(error) = &op.error {
-        let _ = write!(line, " {error}");
-    }
-
-    let log = |key| op.ext.get("log")?.get(key)?.as_i64();
-    let origin = [
-        op.ext.get("node").filter(|node| !node.is_nil()).map(|node| format!("node {}", name(node))),
-        log("index").map(|index| format!("entry {index}")),
-        log("effect")
-            .filter(|first| *first != 0 && Some(*first) != log("index"))
-            .map(|first| format!("repeats {first}")),
-        log("clock").map(|clock| format!("lease clock {:.3}s", clock as f64 / milliseconds)),
-    ];
-    let origin: Vec<String> = origin.into_iter().flatten().collect();
-    if !origin.is_empty() {
-        let _ = write!(line, " ({})", origin.join(", "));
-    }
-    line
+    lines.extend(list("  ", shared.iter().map(|checker| format!("{} {}", checker.name, checker.validity.word()))));
+    lines
 }

@@ -8,14 +8,11 @@ use crate::history::{Call, Op, calls};
 use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
-/// Printed under a trace that does not reproduce the violation by itself.
-pub(super) const EXCERPT_NOTE: &str = "(excerpt: these calls fail only together with the rest of the history)";
-
 /// An excerpt of a history.
 #[derive(Debug, Clone)]
 pub struct Trace<'a> {
     pub ops: Vec<&'a Op>,
-    /// Whether the excerpt violates the invariant by itself. If not, it has only the calls that the violation lists.
+    /// Whether the excerpt violates the invariant by itself. If not, it has the listed calls and their grants.
     pub fails_alone: bool,
 }
 
@@ -54,7 +51,7 @@ pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: Invariant, violat
             return Trace { ops: sorted(&part), fails_alone: true };
         }
     }
-    Trace { ops: sorted(&named), fails_alone: false }
+    Trace { ops: sorted(&[named, grants].concat()), fails_alone: false }
 }
 
 fn sorted<'a>(calls: &[Call<'a>]) -> Vec<&'a Op> {

@@ -149,13 +149,8 @@ fn a_report_leads_with_the_lost_entries_and_counts_their_consequences() {
     (0..8).for_each(|_| _ = history.grant("a"));
     let verdict = history.judge(&of_a_run());
     let report = text(&RunInfo::default(), &verdict, &history.ops);
-    let section = report.lines().skip_while(|line| *line != "What failed:").take_while(|line| !line.is_empty());
-    let lines: Vec<&str> = section.collect();
-    let headings: Vec<&str> = lines.iter().filter_map(|line| line.strip_prefix("  ")?.split(':').next()).collect();
-    assert!(lines[2].contains("acknowledged entries 3 to 7 were lost"), "{report}");
-    assert_eq!(
-        Vec::from_iter(headings.into_iter().filter(|line| !line.starts_with(' '))),
-        ["S8 Durability", "Consequences"]
-    );
+    let shown: Vec<&str> = report.lines().filter(|line| line.contains("VIOLATION")).collect();
+    assert!(shown.len() == 1 && shown[0].contains("S8: acknowledged entries 3 to 7 were lost"), "{report}");
+    assert!(report.contains("After the loss, the calls of "), "{report}");
     assert!(report.ends_with("Verdict: FAIL\n"));
 }

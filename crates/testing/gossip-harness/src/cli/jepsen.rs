@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow};
 use gossip_check::guarantees::{Invariant, RULES};
 use gossip_check::history::{self, Op, Recording, Value};
-use gossip_check::judge::{Checker, Diagnostics, Doubt, Source, Starvation, Validity, Verdict, Violation};
+use gossip_check::judge::{Checker, Diagnostics, Doubt, HARNESS, Source, Starvation, Validity, Verdict, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 use serde::de::DeserializeOwned;
@@ -24,7 +24,7 @@ use crate::load::scan;
 use crate::load::side_load::large_writes;
 use crate::record::result::{self, Check, RunResult};
 use crate::record::store::Folder;
-use crate::run::mutants::{self, ELLE, KNOSSOS};
+use crate::run::mutants::{self, CLOJURE, ELLE, KNOSSOS};
 use crate::run::node_load::NodeLoad;
 use crate::run::quiet::{self, Samples};
 use crate::run::runner::Run;
@@ -150,6 +150,10 @@ fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
 /// The file that contains a run's options and the other checkers' findings.
 pub(super) const NOTE: &str = "run.edn";
 
+const ELLE_TIMEOUT: &str = "checkpoint lists show cycle-search-timeout";
+/// What the messages of Knossos's violations have in common.
+const KNOSSOS_PHRASE: &str = "no order explains";
+
 struct RunMetadata(Value);
 
 impl RunMetadata {
@@ -246,6 +250,33 @@ impl RunMetadata {
         self.items("checkers").iter().filter_map(violated).filter(|(_, ids)| !ids.is_empty()).collect()
     }
 
+    /// The name of the checker that made an entry of `:found`. Up to release 0.6.0, an entry did not have it.
+    /// It is then the one failed checker that can have reported this id.
+    fn finder(&self, found: &Value, id: &str, message: &str) -> String {
+        if let Some(name) = found.some("checker") {
+            return history::name(name).into_owned();
+        }
+
+        let may_have_found = |entry: &&Value| {
+            let violated = entry.some("violated").and_then(Value::items);
+            let lists_id = violated.is_none_or(|ids| ids.iter().any(|other| history::name(other) == id));
+            lists_id && Validity::of_result(entry) == Some(Validity::False)
+        };
+        let candidates = self.items("checkers").iter().filter(may_have_found);
+        let names: Vec<_> = candidates.filter_map(|entry| entry.get("name")).map(history::name).collect();
+
+        let usual = match Invariant::from_id(id) {
+            Some(Invariant::L) if message.contains(KNOSSOS_PHRASE) => Some(KNOSSOS),
+            Some(Invariant::L) => Some(ELLE),
+            Some(Invariant::S1 | Invariant::S2 | Invariant::S3 | Invariant::S4) => Some(CLOJURE),
+            _ => None,
+        };
+        match &names[..] {
+            [only] => only.to_string(),
+            _ => usual.filter(|usual| names.iter().any(|name| name == usual)).unwrap_or(HARNESS).to_owned(),
+        }
+    }
+
     /// The findings from outside the history.
     fn diagnostics(&self) -> Result<Diagnostics> {
         let mut diagnostics = Diagnostics { system: self.texts("violations"), ..Diagnostics::default() };
@@ -258,7 +289,7 @@ impl RunMetadata {
         diagnostics.missing_evidence.extend(self.texts("missing-evidence"));
         diagnostics.notes = [self.texts("settings-notes"), self.texts("notes")].concat();
         diagnostics.scan_skipped = self.optional_text("scan-skipped")?;
-        diagnostics.notes.extend(diagnostics.scan_skipped.iter().map(|why| format!("scan not checked: {why}")));
+        diagnostics.measurements.extend(diagnostics.scan_skipped.iter().map(|why| format!("scan not checked: {why}")));
         Ok(diagnostics)
     }
 }
@@ -276,12 +307,12 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     let recording = read_history(&metadata, &folder)?;
     let ops = &recording.ops;
 
-    let (verdict, failed_checkers) = decide(&metadata, &folder, &workload, &nemesis, &recording)?;
+    let verdict = decide(&metadata, &folder, &workload, &nemesis, &recording)?;
     verdict.ensure_conclusive()?;
 
     let info = run_info(&metadata, &folder, workload, nemesis, ops)?;
     let violated_by_checker = metadata.violated_by_checker();
-    let result = RunResult { violated_by_checker, failed_checkers, ..RunResult::new(&info, &verdict, ops) };
+    let result = RunResult { violated_by_checker, ..RunResult::new(&info, &verdict, ops) };
     write_reports(&metadata, &folder, &info, &verdict, ops, result)?;
     Ok(verdict.validity.exit_code())
 }
@@ -296,14 +327,14 @@ fn read_history(metadata: &RunMetadata, folder: &Folder) -> Result<Recording> {
     Ok(recording)
 }
 
-/// Returns the verdict of all checkers together, and the names of those that failed.
+/// Returns the verdict of all checkers together.
 fn decide(
     metadata: &RunMetadata,
     folder: &Folder,
     workload: &str,
     nemesis: &str,
     recording: &Recording,
-) -> Result<(Verdict, Vec<String>)> {
+) -> Result<Verdict> {
     let nodes = metadata.texts("nodes");
     // A workload or nemesis that exists only in Clojure names another one whose pass criteria apply.
     let criteria_of = metadata.optional_text("criteria")?;
@@ -319,17 +350,9 @@ fn decide(
     let mut diagnostics = metadata.diagnostics()?;
     let mut found = criteria.judge(recording, &mut diagnostics);
 
-    let mut checkers = metadata.checkers()?;
-    // Taken before the other checkers' findings are merged into the verdict.
-    let own = [found.own_checker()];
-    let failed_checkers = result::failed_checkers(&[&checkers[..], &own].concat(), &diagnostics.system);
-    if !checkers.is_empty() {
-        checkers.extend(own);
-    }
-
     let starvation = criteria.conditions.starvation(criteria.zero_ms);
     add_clojure_findings(metadata, &recording.ops, &starvation, &mut found, &mut diagnostics);
-    Ok((found.with_checkers(checkers).with_diagnostics(diagnostics), failed_checkers))
+    Ok(found.with_checkers(metadata.checkers()?).with_diagnostics(diagnostics))
 }
 
 fn add_clojure_findings(
@@ -343,16 +366,23 @@ fn add_clojure_findings(
         let (id, violation) = finding(other, ops);
         let excuse = starvation.explain(&violation.message, violation.time);
         let message = format!("{id}: {}", violation.message);
+        let checker = metadata.finder(other, &id, &violation.message);
         match (Invariant::from_id(&id), excuse) {
+            // Up to release 0.6.0, the suite listed a timeout among the violations.
+            _ if violation.message == ELLE_TIMEOUT => diagnostics.harness.push(format!("{ELLE}'s search timed out")),
             (Some(Invariant::S6), Some(excuse)) => diagnostics.missing_evidence.push(excuse),
-            (Some(guarantee), _) => found.add_violation(guarantee, violation),
+            (Some(guarantee), _) => found.add_violation_of(&checker, guarantee, violation),
             (None, _) if id == Check::Node.id() => diagnostics.system.push(format!("VIOLATION {message}")),
-            (None, _) => found.add_violation(Invariant::Workload, Violation { message, ..violation }),
+            (None, _) => found.add_violation_of(&checker, Invariant::Workload, Violation { message, ..violation }),
         }
     }
 }
 
 fn run_info(metadata: &RunMetadata, folder: &Folder, workload: String, nemesis: String, ops: &[Op]) -> Result<RunInfo> {
+    // The stored name is shorter, but the folder may have been moved since.
+    let is_this_folder = |name: &String| Path::new(name).canonicalize().is_ok_and(|path| path == folder.path());
+    let stored_name = metadata.optional_text("folder")?.filter(is_this_folder);
+
     Ok(RunInfo {
         title: "JEPSEN REPORT".into(),
         tier: Some("Jepsen".into()),
@@ -365,7 +395,7 @@ fn run_info(metadata: &RunMetadata, folder: &Folder, workload: String, nemesis: 
         schedule_digest: metadata.text("digest")?,
         repro: metadata.text("command")?,
         build: folder.build(),
-        folder: metadata.optional_text("folder")?,
+        folder: Some(stored_name.unwrap_or_else(|| folder.path().display().to_string())),
         stored: true,
     })
 }

@@ -9,9 +9,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use clap::Args;
-use gossip_check::report::stdout;
+use gossip_check::report::{stdout, url_path};
 use maud::{Markup, html};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::signals::stop_signal;
 use super::{jepsen, print_outcome, refuse};
@@ -99,10 +98,8 @@ fn row(run: &Path, path: &str) -> Option<String> {
     Some(row.into_string() + "\n")
 }
 
-/// Escapes a path for a URL: users may name a folder `100% #3?`.
 fn link(path: &str, text: &str) -> Markup {
-    const KEPT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    html! { a href={ "/" (utf8_percent_encode(path, KEPT)) } { (text) } }
+    html! { a href={ "/" (url_path(path)) } { (text) } }
 }
 
 fn folders(path: &Path) -> Vec<PathBuf> {
@@ -131,6 +128,9 @@ async fn file(State(store): State<PathBuf>, UrlPath(path): UrlPath<String>) -> R
     let kind = match found.extension().and_then(|ending| ending.to_str()) {
         Some("html") => "text/html; charset=utf-8",
         Some("json") => "application/json",
+        Some("svg") => "image/svg+xml",
+        Some("png") => "image/png",
+        Some("gz") => "application/gzip",
         _ => "text/plain; charset=utf-8",
     };
     match tokio::fs::read(&found).await {
@@ -147,5 +147,15 @@ mod tests {
     fn a_link_leads_to_its_file_whatever_the_name() {
         let html = link("100% #3?/a<b>.txt", "a<b>.txt").into_string();
         assert_eq!(html, "<a href=\"/100%25%20%233%3F/a%3Cb%3E.txt\">a&lt;b&gt;.txt</a>");
+    }
+
+    #[tokio::test]
+    async fn pictures_are_served_as_pictures() {
+        let store = tempfile::tempdir().unwrap();
+        for (name, kind) in [("a.svg", "image/svg+xml"), ("rate.png", "image/png")] {
+            std::fs::write(store.path().join(name), "").unwrap();
+            let response = file(State(store.path().canonicalize().unwrap()), UrlPath(name.to_owned())).await;
+            assert_eq!(response.headers()[header::CONTENT_TYPE], kind);
+        }
     }
 }

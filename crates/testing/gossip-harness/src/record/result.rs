@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use gossip_check::availability::Outage;
 use gossip_check::history::Op;
-use gossip_check::judge::{Checker, Doubt, Source, Validity, Verdict};
+use gossip_check::judge::{Doubt, Source, Validity, Verdict};
 use gossip_check::report::{RunInfo, failed_properties, injected_faults, passed_checks, substitutes};
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
@@ -58,7 +58,7 @@ pub struct RunResult {
     pub reproduction: String,
     /// The ids of the violated guarantees and of each failed [`Check`], sorted. `L` is linearizability.
     pub violated: Vec<String>,
-    /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
+    /// The checkers that made a finding. `nodes` stands for a node that crashed or logged an error.
     #[serde(default)]
     pub failed_checkers: Vec<String>,
     /// For each of Jepsen's checkers that reported violations itself, their ids.
@@ -108,7 +108,7 @@ impl RunResult {
         let seconds = |outage: Outage| (outage.length() / 1_000_000) as f64 / 1e3;
         let violated = violated(verdict);
         let checks = verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count));
-        let checkers = [&[verdict.own_checker()][..], &verdict.checkers].concat();
+        let failed = verdict.all_checkers().into_iter().filter(|checker| checker.validity == Validity::False);
 
         RunResult {
             verdict: verdict.validity,
@@ -127,7 +127,7 @@ impl RunResult {
             coverage: BTreeMap::new(),
             reasons: reasons(verdict, &violated),
             violated,
-            failed_checkers: failed_checkers(&checkers, &verdict.diagnostics.system),
+            failed_checkers: failed.map(|checker| checker.name).collect(),
             violated_by_checker: BTreeMap::new(),
             failed_properties: failed_properties(verdict),
             unexplained: verdict.doubts(Doubt::Unexplained),
@@ -143,17 +143,6 @@ impl RunResult {
     pub fn to_json(&self) -> serde_json::Result<String> {
         Ok(serde_json::to_string_pretty(self)? + "\n")
     }
-}
-
-/// The value of [`RunResult::failed_checkers`].
-pub fn failed_checkers(checkers: &[Checker], node_failures: &[String]) -> Vec<String> {
-    let failed = checkers.iter().filter(|checker| checker.validity == Validity::False);
-    let mut names: Vec<String> = failed.map(|checker| checker.name.clone()).collect();
-    names.dedup();
-    if !node_failures.is_empty() && names.iter().all(|name| name != "nodes") {
-        names.push("nodes".into());
-    }
-    names
 }
 
 fn violated(verdict: &Verdict) -> Vec<String> {

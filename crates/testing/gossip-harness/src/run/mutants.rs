@@ -22,7 +22,7 @@ use crate::record::result::{Check, RunResult};
 /// The rows of Jepsen's checkers in a report.
 pub(crate) const KNOSSOS: &str = "Knossos";
 pub(crate) const ELLE: &str = "Elle";
-const CLOJURE: &str = "Clojure S1-S4";
+pub(crate) const CLOJURE: &str = "Clojure S1-S4";
 
 /// A planted bug, the run that catches it, and the expected violation.
 #[derive(Clone, Copy, Debug)]

@@ -136,9 +136,9 @@ impl Criteria<'_> {
             let unchecked = "A5, errors without a fault, and the gossip latency of added nodes";
             diagnostics.notes.push(format!("not checked while a node is outside the cluster: {unchecked}"));
         }
-        diagnostics.notes.extend(events::summary(&self.conditions.events));
+        diagnostics.measurements.extend(events::summary(&self.conditions.events));
         diagnostics
-            .notes
+            .measurements
             .extend(coverage::summary(&self.conditions.coverage).map(|line| format!("contract coverage: {line}")));
         diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
     }
@@ -149,7 +149,7 @@ impl Criteria<'_> {
             return;
         }
         diagnostics
-            .notes
+            .measurements
             .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} had no effect"));
 
         // Earlier releases deliberately skipped the last steps of most runs.
@@ -164,7 +164,7 @@ impl Criteria<'_> {
         let Overlap { node_faults, overlapping } = overlap(ops);
         if overlapping > 0 {
             diagnostics
-                .notes
+                .measurements
                 .push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
         } else if self.conditions.must_overlap {
             diagnostics.missing_evidence.push("no two node faults overlapped".into());
@@ -329,7 +329,7 @@ mod tests {
             let conditions = Conditions { rules, steps, must_overlap, ..Conditions::default() };
             let mut diagnostics = Diagnostics::default();
             criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut diagnostics);
-            assert!(diagnostics.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
+            assert!(diagnostics.measurements[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
             diagnostics.missing_evidence
         };
         assert_eq!(problems(RULES, 220, false), [""; 0]);

@@ -12,7 +12,7 @@ use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::history::{Name, seconds};
 use crate::judge::Verdict;
-use crate::report::failures::describe;
+use crate::report::excerpt::describe;
 
 /// The height of one row of a node's lane, and of the plot of writes.
 const ROW: f64 = 9.0;

@@ -27,7 +27,7 @@ fn a_page_shows_leases_faults_and_violations() {
     for expected in [
         "<title>FAIL: JEPSEN REPORT — lease-exclusivity</title>",
         "</small> &lt;none&gt;",
-        "<article id=violation-0>",
+        "<li id=violation-0>",
         "<a href=\"#violation-0\"><path class=\"violation\"",
         "fence 1 of a: granted at 0 ms, deadline 1000 ms of the lease clock",
         "b believed it held fence 2 from 0.004 s to 0.009 s, after op 3",
@@ -43,14 +43,15 @@ fn a_page_shows_leases_faults_and_violations() {
 }
 
 #[test]
-fn violations_precede_the_timelines_and_each_kind_has_one_trace() {
+fn anomalies_precede_the_timelines_and_the_earliest_have_an_excerpt() {
     let again =
         |i: i64| TestStep::from(acquire("a", 1).input("op-id", i).out("believed-until", i64::MAX).input("worker", i));
     let steps: Vec<TestStep> = (0..300).map(again).chain([acquire("b", 3).into()]).collect();
     let page = page(&steps, &[]);
-    let sections = ["What failed", "The whole run", "Violations", "Leases"].map(|title| page.find(title).unwrap());
+    let sections =
+        ["Invariants", "The whole run", "Failing operations", "Leases"].map(|title| page.find(title).unwrap());
     assert!(sections.is_sorted(), "{sections:?}");
-    assert!((2..5).contains(&page.matches("<article").count()));
+    assert!((MAX_EXCERPTS..MAX_EXCERPTS + 3).contains(&page.matches("<article").count()));
     assert!(page.matches("<li id=violation-").count() > 200);
     let marks = page[sections[3]..].matches("<path class=\"violation\"").count();
     assert!((1..=100).contains(&marks) && page.contains(" more here)</title>"), "{marks} marks");
@@ -80,8 +81,27 @@ fn page_lists_node_failures() {
     let diagnostics = Diagnostics { system: vec!["n3 <ended>".to_owned()], ..Diagnostics::default() };
     let verdict = judge(&ops, &Options::default()).unwrap().with_diagnostics(diagnostics);
     let page = html(&run(), &verdict, &ops, &[]);
-    assert!(page.contains("<title>FAIL") && page.contains(">Node failures<"), "{page}");
-    assert!(page.contains("<br>n3 &lt;ended&gt;"), "{page}");
+    assert!(page.contains("<title>FAIL") && page.contains("found by nodes"), "{page}");
+    assert!(page.contains("<li>n3 &lt;ended&gt;"), "{page}");
+}
+
+#[test]
+fn page_links_to_the_files_that_exist() {
+    let folder = tempfile::tempdir().unwrap();
+    let linked =
+        ["elle/G1c/0.svg", "knossos/a #<1>.svg", "n1/gossip-worker.log", "n2.log", "rate.png", "timeline.html"];
+    for name in linked.into_iter().chain(["certs/ca.key", ".report.html.new", "report.html"]) {
+        let path = folder.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+
+    let run = RunInfo { folder: Some(folder.path().display().to_string()), ..run() };
+    let page = html(&run, &judge(&[], &Options::default()).unwrap(), &[], &[]);
+    let mut links: Vec<&str> = page.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    links.sort_unstable();
+    assert_eq!(links, linked.map(url_path));
+    assert!(page.contains("\"knossos/a%20%23%3C1%3E.svg\">knossos/a #&lt;1&gt;.svg</a>"), "{page}");
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn judged_with(history: Option<&str>, more: &str) -> (String, String, RunResult)
 #[test]
 fn findings_of_other_checkers_fail_the_run_and_appear_under_the_matching_check() {
     assert!(judged("").0.contains("Result: UNKNOWN"));
-    for (id, row) in [("S1", "S1 Lease exclusivity"), ("L", "Valid history: no"), ("node", "VIOLATION node: seen")] {
+    for (id, row) in [("S1", "↑ VIOLATION S1: seen"), ("L", "Valid history: no"), ("node", "VIOLATION node: seen")] {
         let (report, verdict) = judged(&format!(":found [{{:id {id:?} :message \"seen\" :at [1]}}]"));
         assert!(report.contains("Result: FAIL") && report.contains(row) && report.contains("seen"), "{report}");
         assert!(verdict.contains("seen"), "{verdict}");
@@ -88,6 +88,34 @@ fn the_result_names_the_checkers_that_failed_on_their_own() {
         format!("{{:type :invoke {request}}}}}\n{{:type :ok {request} :fence {fence}}}}}\n")
     };
     assert_eq!(judged_with(Some(&(grant(2) + &grant(1))), "").2.failed_checkers, ["wgl"]);
+}
+
+#[test]
+fn a_violation_is_credited_to_its_checker_also_in_a_run_of_an_earlier_release() {
+    let row = |name: &str, id: &str| format!(r#"{{:name "{name}" :valid? false :detail "" :violated ["{id}"]}}"#);
+    let checkers = [row("Knossos", "L"), row("Elle", "L"), row("Clojure S1-S4", "S2"), row("set", "S2")].concat();
+    for (found, expected) in [
+        (r#":id "S2" :message "lost" :checker "set""#, "set"),
+        (r#":id "S2" :message "an old fence""#, "Clojure S1-S4"),
+        (r#":id "L" :message "s: no order explains this acquire""#, "Knossos"),
+        (r#":id "L" :message "checkpoint lists show G1c""#, "Elle"),
+        (r#":id "S6" :message "n1 does not serve""#, "harness"),
+    ] {
+        let (report, _) = judged(&format!(":checkers [{checkers}] :found [{{{found} :at [1]}}]"));
+        assert!(report.contains(&format!("at 0.000 s, found by {expected}:")), "{report}");
+    }
+}
+
+#[test]
+fn a_stored_timeout_of_elle_is_no_violation() {
+    let found = r#":found [{:id "L" :message "checkpoint lists show cycle-search-timeout" :at []}]"#;
+    let (_, _, result) = judged_with(Some(HISTORY), found);
+    assert_eq!((result.verdict, result.retryable), (Validity::Unknown, false));
+}
+
+#[test]
+fn notes_of_the_suite_are_in_the_text_report() {
+    assert!(judged(r#":notes ["a connection was lost"]"#).0.contains("Notes:\n  a connection was lost\n"));
 }
 
 #[test]

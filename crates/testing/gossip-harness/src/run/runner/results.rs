@@ -193,8 +193,8 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         harness,
         missing_evidence,
         notes: metadata.measured,
-        scan_skipped: None,
         out_of_resources: metadata.out_of_resources == Some(true),
+        ..Diagnostics::default()
     };
     let times = Times { seconds: metadata.load_seconds, wall };
     Ok(StoredRun { run, diagnostics, times, conditions: metadata.conditions, ended: metadata.ended })
@@ -280,11 +280,12 @@ impl Store {
         let logs: Vec<NodeLog> = (0..run.spec.nodes).map(|node| self.log(node_name(node), times.wall)).collect();
         self.put("report.txt", Ok(report.clone()));
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
-        self.put("report.html", Ok(html(&info, &verdict, ops, &logs)));
 
         let Conditions { events, coverage, .. } = self.conditions.clone();
         let result = RunResult { events, coverage, ..RunResult::new(&info, &verdict, ops) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
+        // Written last, because it links to the other files.
+        self.put("report.html", Ok(html(&info, &verdict, ops, &logs)));
         let folder = self.folder.path().to_owned();
         Ok(Outcome { result, folder, unwritten: self.unwritten, report })
     }
