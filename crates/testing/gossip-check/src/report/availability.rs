@@ -3,9 +3,6 @@
 use crate::availability::{Availability, Recovery};
 use crate::history::seconds;
 
-/// The number of recovery times in one line.
-const PER_LINE: usize = 16;
-
 pub(super) fn longest_outage(availability: &Availability) -> String {
     match availability.longest_outage() {
         Some(outage) => format!(
@@ -17,26 +14,16 @@ pub(super) fn longest_outage(availability: &Availability) -> String {
     }
 }
 
-/// For each kind of fault, its longest outage and the recovery times that were measured.
+/// A line for each kind of fault, with its longest outage and its longest recovery time.
 pub(super) fn recoveries(availability: &Availability) -> Vec<String> {
     let mut sorted: Vec<&Recovery> = availability.recoveries.iter().collect();
     sorted.sort_by(|a, b| a.fault.cmp(&b.fault));
-    let mut lines = Vec::new();
-    for kind in sorted.chunk_by(|a, b| a.fault == b.fault) {
-        let outage = kind.iter().map(|recovery| recovery.outage).max().unwrap_or(0);
-        let mut label = format!("{:<15}{:>5.1} s", kind[0].fault, outage as f64 / 1e9);
-        let measured = kind.iter().filter_map(|recovery| recovery.time);
-        let mut times: Vec<String> = measured.map(|ns| format!("{:.1}", ns as f64 / 1e9)).collect();
-        if times.len() < kind.len() {
-            times.push(format!("(measured for {} of {})", times.len(), kind.len()));
-        }
-        for some in times.chunks(PER_LINE) {
-            lines.push(format!("{:<25}{}", std::mem::take(&mut label), some.join(" ")));
-        }
-    }
-    if !lines.is_empty() {
-        let heading = "Seconds from each fault's end until its nodes were seen to serve";
-        lines.insert(0, format!("{:<14}{:>8}   {heading}", "Fault", "Outage"));
-    }
-    lines
+
+    let line = |kind: &[&Recovery]| {
+        let outage = seconds(kind.iter().map(|recovery| recovery.outage).max().unwrap_or(0));
+        let time = kind.iter().filter_map(|recovery| recovery.time).max();
+        let time = time.map_or_else(|| "not measured".to_owned(), seconds);
+        format!("  {}: longest outage {outage}, longest recovery {time}", kind[0].fault)
+    };
+    sorted.chunk_by(|a, b| a.fault == b.fault).map(line).collect()
 }

@@ -173,13 +173,12 @@ fn details(run: &RunInfo, verdict: &Verdict, checkers: &[Checker], room: usize) 
     let outage = longest_outage(&verdict.availability);
     // Without the HTML, no other place has the recovery times.
     let recoveries = if run.stored { Vec::new() } else { recoveries(&verdict.availability) };
-    let recoveries: Vec<String> = recoveries.iter().flat_map(|line| wrap(&format!("  {line}"), 27)).collect();
     let assemble = |checkers: &[String], notes: &[String]| {
-        [checkers, std::slice::from_ref(&outage), &recoveries, &section("Notes", notes)].concat()
+        [checkers, &section("Notes", notes), std::slice::from_ref(&outage)].concat()
     };
 
     let notes = &verdict.diagnostics.notes;
-    let full = assemble(&checker_rows(checkers, false), notes);
+    let full = [assemble(&checker_rows(checkers, false), notes), recoveries].concat();
     if full.len() <= room {
         return full;
     }

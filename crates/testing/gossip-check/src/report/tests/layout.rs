@@ -1,6 +1,7 @@
 //! The order and the size of the text report.
 
 use super::*;
+use crate::availability::Recovery;
 
 fn passing() -> Vec<Op> {
     history(&[acquire("a", 1).into(), acquire("b", 2).into()])
@@ -48,6 +49,21 @@ fn a_passing_report_fits_a_screen_and_the_html_has_the_rest() {
             assert!(report.contains(&format!("checker-{n} ")), "{report}");
         }
     }
+}
+
+#[test]
+fn the_report_of_a_long_history_file_has_one_line_for_each_kind_of_fault() {
+    let ops = passing();
+    let mut verdict = judged(&ops);
+    let recovery = |second: i64| {
+        let time = Some(second * 1_000_000_000);
+        Recovery { fault: "kill".into(), nodes: vec!["n1".into()], from: 0, outage: 0, time }
+    };
+    verdict.availability.recoveries = (1..=200).map(recovery).collect();
+
+    let report = text(&RunInfo::default(), &verdict, &ops);
+    assert!(report.lines().count() <= 45, "{report}");
+    assert!(report.contains("  kill: longest outage 0.000 s, longest recovery 200.000 s\n"), "{report}");
 }
 
 #[test]
