@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use gossip_client::{Client, Consistency, LOCKS, LeaseOptions, Reason};
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::kit::{Cluster, STABLE_LEADER, TEST_TIMEOUT, until};
@@ -15,6 +16,28 @@ async fn wait_for_waiters(cluster: &Cluster, count: u64) {
         cluster.at(cluster.leader().await).status().await.is_ok_and(|node| node.waiters == count)
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn more_waiters_than_a_connection_has_streams_block_no_other_lock() {
+    let cluster = Cluster::start(1, &[]).await;
+    let client = cluster.client_with_long_attempts();
+    let _busy = client.lock("busy").await.unwrap();
+    let wait = |_| {
+        let client = client.clone();
+        async move { client.lock("busy").await.map(drop) }
+    };
+    let _waiters: JoinSet<_> = (0..5_000).map(wait).collect();
+    wait_for_waiters(&cluster, 4_000).await;
+
+    let first = timeout(TEST_TIMEOUT, client.lock("other")).await.expect("a free lock is blocked").unwrap();
+    let release = async {
+        sleep(Duration::from_millis(300)).await;
+        first.release().await
+    };
+    let (second, _) = tokio::join!(timeout(TEST_TIMEOUT, client.lock("other")), release);
+    second.expect("a released lock is blocked").unwrap();
 }
 
 /// After a leader change, a waiter's position is only as exact as the time that its request takes.
