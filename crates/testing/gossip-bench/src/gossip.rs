@@ -65,7 +65,8 @@ impl<const TLS: bool> Gossip<TLS> {
         Self::launch_in(None, setup).await
     }
 
-    async fn launch_in(network: Option<&mut Network>, setup: &Setup) -> Result<Self> {
+    /// With a network, the nodes' own addresses are those of its relays.
+    pub(crate) async fn launch_in(network: Option<&mut Network>, setup: &Setup) -> Result<Self> {
         let temporary = tempfile::tempdir()?;
         let folder = setup.folder.as_deref().unwrap_or(temporary.path());
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt, stream};
-use gossip_client::{Client, LeaseGuard, LeaseOptions, OpId, Options};
+use gossip_client::{Client, Cursor, Error, LeaseGuard, LeaseOptions, OpId, Options};
 use gossip_proto::v1;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use prost::Message;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::gossip::{Gossip, Setup, shard};
+use crate::gossip::{Gossip, Setup, cursor_key, shard};
 use crate::link::Speed;
-use crate::network::{Network, peer_addresses};
+use crate::network::{Cut, Network, peer_addresses};
 use crate::services::Service;
 
 const CONCURRENT_REQUESTS: usize = 500;
@@ -45,7 +46,45 @@ pub(crate) async fn print() -> Result<()> {
         let lost = count_lost(leases, pressure).await?;
         println!("  {description:50} {leases:8} {lost:8}");
     }
+    let description = "TLS, 100 ms round trips, writes, an outage of 10 s";
+    println!("  {description:50} {SHARDS_PER_RUN:8} {:8}", count_lost_in_outage().await?);
     Ok(())
+}
+
+/// Each holder checkpoints as often as it renews. The outage drops the client's data without closing its connections.
+async fn count_lost_in_outage() -> Result<usize> {
+    let mut network = Network::default();
+    let service = Gossip::<true>::launch_in(Some(&mut network), &Setup::default()).await?;
+    let members = service.client(service.endpoints())?.members().await?;
+    let client = service.client(members.into_iter().map(|member| member.address).collect())?;
+    create_runs(&client, SHARDS_PER_RUN).await?;
+    let guards = acquire(|| Ok(client.clone()), SHARDS_PER_RUN).await?;
+    network.slow(Speed { latency: Duration::from_millis(50), time_per_byte: Duration::ZERO });
+
+    let lease = LeaseOptions::default().lease;
+    let interval = lease / 3;
+    let write = async |(number, guard): (usize, &LeaseGuard)| {
+        sleep(interval.mul_f64(number as f64 / SHARDS_PER_RUN as f64)).await;
+        while guard.checkpoint(client.op_id(), Cursor::at(cursor_key(number, 0, 0))).await.is_ok() {
+            sleep(interval).await;
+        }
+    };
+    let outage = async {
+        sleep(interval * 4 / 5).await;
+        network.cut(Cut { from_process: Some(std::process::id()), to_node: None });
+        sleep(interval).await;
+        network.cut(Cut::default());
+    };
+    let writes = guards.iter().enumerate().map(write).collect::<FuturesUnordered<_>>().count();
+    let _ = tokio::join!(timeout(3 * lease, writes), outage, sleep(3 * lease));
+    Ok(leave_to_expire(&guards))
+}
+
+/// Returns the number of leases that were lost.
+fn leave_to_expire(guards: &[LeaseGuard]) -> usize {
+    let lost = guards.iter().filter(|guard| guard.check().is_err()).count();
+    guards.iter().for_each(LeaseGuard::leave_to_expire);
+    lost
 }
 
 async fn count_lost(leases: usize, pressure: Pressure) -> Result<usize> {
@@ -58,7 +97,10 @@ async fn count_lost(leases: usize, pressure: Pressure) -> Result<usize> {
         Pressure::Link(_) => peer_addresses(Some(&mut network), std::slice::from_ref(&leader)).await?,
         _ => service.endpoints(),
     };
-    let guards = acquire(&endpoints, leases, pressure).await?;
+    let new_client = || Client::lazy(endpoints.clone(), Options::default());
+    let shared = new_client()?;
+    let client = || if matches!(pressure, Pressure::KilledLeader) { new_client() } else { Ok(shared.clone()) };
+    let guards = acquire(client, leases).await?;
 
     let lease = LeaseOptions::default().lease;
     let interval = lease / 3;
@@ -78,8 +120,7 @@ async fn count_lost(leases: usize, pressure: Pressure) -> Result<usize> {
     }
     sleep(3 * lease).await;
 
-    let lost = guards.iter().filter(|guard| guard.check().is_err()).count();
-    guards.iter().for_each(LeaseGuard::leave_to_expire);
+    let lost = leave_to_expire(&guards);
     if matches!(pressure, Pressure::Link(_)) {
         ensure!(service.leader().await? == leader, "the leader has changed, so the client bypassed the link");
     }
@@ -99,12 +140,9 @@ async fn create_runs(client: &Client, shards: usize) -> Result<()> {
     Ok(())
 }
 
-async fn acquire(endpoints: &[String], leases: usize, pressure: Pressure) -> Result<Vec<LeaseGuard>> {
-    let new_client = || Client::lazy(endpoints.to_vec(), Options::default());
-    let shared = new_client()?;
+async fn acquire(client: impl Fn() -> Result<Client, Error>, leases: usize) -> Result<Vec<LeaseGuard>> {
     let acquire = async |number| {
-        let client = if matches!(pressure, Pressure::KilledLeader) { new_client()? } else { shared.clone() };
-        LeaseGuard::acquire(&client, &run_of(number), &format!("s{number}"), WORKER, LeaseOptions::default()).await
+        LeaseGuard::acquire(&client()?, &run_of(number), &format!("s{number}"), WORKER, LeaseOptions::default()).await
     };
     Ok(stream::iter((0..leases).map(&acquire)).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?)
 }

@@ -59,7 +59,7 @@ impl Network {
         self.speed.send_replace(speed);
     }
 
-    /// Cuts existing and future connections for good.
+    /// Cuts existing and future connections. After the next call, only new ones work again.
     pub(crate) fn cut(&self, cut: Cut) {
         self.cut.send_replace(cut);
     }
