@@ -171,9 +171,15 @@ impl Window {
     /// Takes the most urgent call for which the window has room from its queue.
     fn take_next(&mut self, now: Instant) -> Option<CallId> {
         let mut first_of_each_class = self.classes.iter().filter_map(|calls| calls.queued.first());
-        let first = *first_of_each_class.find(|call| self.has_room(call.class))?;
+        let first = first_of_each_class.find(|call| self.may_send(call.class)).copied().or_else(|| self.new_write())?;
         let call = if first.class == Class::Renewal { self.first_timely_renewal(now).unwrap_or(first) } else { first };
         self.classes[call.class as usize].queued.take(&call)
+    }
+
+    /// An outage limits only the retries of writes. The first attempt is the application's own load, and may get through.
+    fn new_write(&self) -> Option<CallId> {
+        let newest = self.classes[Class::Write as usize].queued.last().copied();
+        newest.filter(|call| !self.first_sent.contains_key(call) && self.has_room(Class::Write))
     }
 
     /// Gives the group's first blocked call another turn. If that is admitted, the next one follows.
@@ -211,12 +217,15 @@ impl Window {
         3 * self.base_latency
     }
 
+    fn may_send(&self, class: Class) -> bool {
+        match &self.classes[class as usize].probes {
+            Some(probes) => probes.len() < PROBES,
+            None => self.has_room(class),
+        }
+    }
+
     fn has_room(&self, class: Class) -> bool {
         let own = &self.classes[class as usize];
-        if let Some(probes) = &own.probes {
-            return probes.len() < PROBES;
-        }
-
         let at_least_as_urgent = &self.classes[..=class as usize];
         let mut in_flight: usize = at_least_as_urgent.iter().map(|calls| calls.in_flight.len()).sum();
         // An application can write without end, so less urgent calls get half of the window beside its writes.

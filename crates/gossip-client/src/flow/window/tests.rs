@@ -117,6 +117,21 @@ fn only_the_probes_retry_until_a_response_arrives() {
 }
 
 #[test]
+fn an_outage_limits_the_retries_of_writes_but_not_their_first_attempts() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    add(&mut window, Class::Write, 10);
+    for call in admit_all(&mut window, now) {
+        window.failed(call, now);
+        window.requeue(call);
+    }
+    assert_eq!(admit_all(&mut window, now).len(), PROBES);
+
+    add(&mut window, Class::Write, 1_000);
+    assert_eq!(PROBES + admit_all(&mut window, now).len(), window.limit);
+}
+
+#[test]
 fn a_rejected_tenant_keeps_few_calls_trying_and_delays_no_other() {
     let mut window = Window::default();
     let now = Instant::now();
