@@ -227,6 +227,13 @@ impl Pool {
         removed.iter().filter(|address| self.endpoints.contains(address)).for_each(|address| self.is_silent(address));
     }
 
+    /// Records the own address of the member that has responded at `from`.
+    pub(crate) fn note_route(&self, from: &String, own_address: String) {
+        if self.endpoints.contains(from) {
+            self.lock().learned.note_behind_endpoint(own_address);
+        }
+    }
+
     /// Records that a node of `cluster` has responded at this address.
     pub(crate) fn confirm(&self, address: &String, cluster: &Cluster) {
         self.lock().learned.confirm(address, cluster);
@@ -241,7 +248,7 @@ impl Pool {
     /// The endpoints, and then the other members' addresses. Unresponsive ones come last.
     pub(crate) fn known_addresses(&self) -> Vec<String> {
         let state = self.lock();
-        let learned = state.learned.addresses.iter().filter(|address| !self.endpoints.contains(address));
+        let learned = state.learned.beyond(&self.endpoints);
         let mut addresses: Vec<String> = self.endpoints.iter().chain(learned).cloned().collect();
         addresses.sort_by_key(|address| state.silent.contains_key(address));
         addresses

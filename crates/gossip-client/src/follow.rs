@@ -49,7 +49,7 @@ impl Follower {
 
     /// Lets calls use a learned address, if a node of their cluster serves there.
     pub(crate) async fn probe(self, address: String) {
-        if let Some((_, cluster)) = self.connect(&address).await
+        if let Some((_, cluster, _)) = self.connect(&address).await
             && let Some(pool) = self.pool.upgrade()
         {
             pool.confirm(&address, &cluster);
@@ -57,7 +57,8 @@ impl Follower {
     }
 
     /// Fails unless a ready node of the client's cluster responds. One that is not ready may have been removed long ago.
-    async fn connect(&self, address: &String) -> Option<(ClusterServiceClient<Channel>, Cluster)> {
+    /// Also returns the node's id.
+    async fn connect(&self, address: &String) -> Option<(ClusterServiceClient<Channel>, Cluster, u64)> {
         let channel = self.pool.upgrade()?.connection(address).ok()?.channel.clone();
         let mut service = ClusterServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER);
         let response = timeout(STATUS_TIMEOUT, service.status(self.request(v1::StatusRequest {}))).await.ok()?.ok()?;
@@ -65,17 +66,18 @@ impl Follower {
         let fence_offset = response.metadata().get(FENCE_OFFSET).and_then(|offset| offset.to_str().ok()?.parse().ok());
         let status = response.into_inner();
         let cluster = Cluster { id: status.cluster_id, fence_offset };
-        (status.ready && self.pool.upgrade()?.accepts(address, &cluster)).then_some((service, cluster))
+        (status.ready && self.pool.upgrade()?.accepts(address, &cluster)).then_some((service, cluster, status.node_id))
     }
 
     /// Returns when the node at this address is of no use.
     async fn follow(&mut self, address: &String) -> Option<()> {
-        let (mut service, cluster) = self.connect(address).await?;
+        let (mut service, cluster, node_id) = self.connect(address).await?;
         let mut known = Vec::new();
         loop {
             let mut request = self.request(v1::MembersRequest {});
             request.metadata_mut().insert(KNOWN_MEMBERS, known.join(",").parse().ok()?);
             let members = service.members(request).await.ok()?.into_inner().members;
+            let own_address = members.iter().find(|member| member.node_id == node_id).map(|own| own.address.clone());
 
             // An empty response announces a change.
             let addresses: Vec<String> = members.into_iter().map(|member| member.address).collect();
@@ -85,6 +87,9 @@ impl Follower {
             if !addresses.is_empty() {
                 known = addresses;
                 self.pool.upgrade()?.learn(address, &cluster, known.clone());
+            }
+            if let Some(own_address) = own_address {
+                self.pool.upgrade()?.note_route(address, own_address);
             }
             self.wait().await;
         }

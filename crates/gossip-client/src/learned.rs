@@ -3,6 +3,7 @@
 //! Behind NAT or a proxy they may be unreachable, or lead to another cluster. So no call goes to one before it has
 //! answered a probe as a node of this cluster.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -29,6 +30,8 @@ pub(crate) struct Learned {
     pub(crate) addresses: Vec<String>,
     /// The addresses that have answered.
     confirmed: Vec<String>,
+    /// The addresses of the nodes that an endpoint has led to. The client keeps to that route, which may be a proxy.
+    behind_endpoints: BTreeSet<String>,
     probed: Option<Instant>,
 }
 
@@ -40,6 +43,7 @@ impl Learned {
         }
         self.cluster = Cluster { fence_offset: cluster.fence_offset.or(self.cluster.fence_offset), ..cluster.clone() };
         self.confirmed.retain(|address| addresses.contains(address));
+        self.behind_endpoints.retain(|address| addresses.contains(address));
         let mut removed = std::mem::replace(&mut self.addresses, addresses);
         removed.retain(|address| !self.addresses.contains(address));
         removed
@@ -52,6 +56,18 @@ impl Learned {
         }
     }
 
+    pub(crate) fn note_behind_endpoint(&mut self, address: String) {
+        self.confirmed.retain(|confirmed| *confirmed != address);
+        self.behind_endpoints.insert(address);
+    }
+
+    /// The addresses of the members that no endpoint is known to lead to.
+    pub(crate) fn beyond<'a>(&'a self, endpoints: &'a [String]) -> impl Iterator<Item = &'a String> {
+        self.addresses
+            .iter()
+            .filter(|address| !endpoints.contains(address) && !self.behind_endpoints.contains(*address))
+    }
+
     pub(crate) fn confirmed(&self) -> &[String] {
         &self.confirmed
     }
@@ -62,7 +78,6 @@ impl Learned {
             return Vec::new();
         }
         self.probed = Some(Instant::now());
-        let is_due = |address: &&String| !self.confirmed.contains(address) && !endpoints.contains(address);
-        self.addresses.iter().filter(is_due).cloned().collect()
+        self.beyond(endpoints).filter(|address| !self.confirmed.contains(address)).cloned().collect()
     }
 }

@@ -68,6 +68,19 @@ fn unresponsive_endpoints_are_tried_last() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_own_address_of_a_node_behind_an_endpoint_is_not_used() {
+    let [proxy, behind, other] = ["proxy:1", "a:1", "b:1"].map(String::from);
+    let pool = Pool::new(vec![proxy.clone()], Duration::from_secs(1), Dialer::default()).unwrap();
+    pool.learn(&proxy, &Cluster::default(), vec![behind.clone(), other.clone()]);
+    pool.note_route(&proxy, behind);
+
+    pool.is_silent(&proxy);
+    pool.choose(Direction::Stay);
+    assert_eq!(pool.unconfirmed(), std::slice::from_ref(&other));
+    assert_eq!(pool.known_addresses(), [other, proxy]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_learned_address_is_used_only_after_the_endpoints_and_once_it_has_answered_for_this_cluster() {
     let pool = pool(&["a:1", "b:2"]).unwrap();
     let [endpoint, member, foreign] = ["a:1", "member:1", "foreign:1"].map(String::from);
