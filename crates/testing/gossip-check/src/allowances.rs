@@ -120,6 +120,8 @@ impl Allowance {
 pub enum Exemption {
     /// S6 and G1: the last heal op did not repair the node.
     UnhealedNode,
+    /// S6: Jepsen's SSH connection failed, so it did not learn the outcome of a command on a node.
+    FailedSsh,
     /// A1 to A3: a fault affects a node or a link of the majority.
     FaultInMajority,
     /// A1 and A3: clients cannot reach the leader, to which the other nodes redirect them.

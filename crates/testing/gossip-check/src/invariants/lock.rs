@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::Invariant::{self, S1, S2, S6};
+use super::s6::ssh_has_failed;
 use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Value};
@@ -29,7 +30,7 @@ pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, tally: &mut Tally) 
             facts.final_reads("read-set").for_each(|read| elements(facts, &updates, read, tally));
         }
         S6 => {
-            for update in updates.iter().filter(|update| is_final(update)) {
+            for update in updates.iter().filter(|update| is_final(update) && !ssh_has_failed(update)) {
                 let message = || "the lock could not be obtained after the faults ended".to_owned();
                 let violation = (!update.ok()).then(|| facts.violation(message(), [position(update)]));
                 tally.add(Rule::LockUnavailable, violation);

@@ -11,6 +11,7 @@ mod journal;
 use std::collections::BTreeMap;
 
 use super::Invariant::{self, S6};
+use super::s6::ssh_has_failed;
 use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
@@ -26,7 +27,8 @@ pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, tally: &mut Tally) 
             tally.add(rule, problem.map(|problem| facts.violation(problem, [read.end()])));
         }
     }
-    for read in facts.calls.iter().filter(|call| invariant == S6 && call.f() == "read-owners") {
+    let reads = facts.calls.iter().filter(|call| call.f() == "read-owners" && !ssh_has_failed(call));
+    for read in reads.filter(|_| invariant == S6) {
         tally.count += 1;
         if let Some((rule, problem)) = imbalance(read) {
             let message = format!("the pool did not converge: {problem}");

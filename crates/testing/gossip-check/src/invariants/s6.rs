@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use crate::allowances::Exemption;
 use crate::facts::{Facts, finds_nothing, is_final, is_fresh, is_terminal, records};
 use crate::findings::Tally;
 use crate::history::{Call, Name, OPEN_END, Value, name};
@@ -47,6 +48,11 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         tally.add(Rule::UnfinishedScan, Some(violation));
     }
     super::jobs::check(facts, super::Invariant::S6, tally)
+}
+
+/// Whether the call says nothing about the service, because its SSH connection failed.
+pub(super) fn ssh_has_failed(call: &Call<'_>) -> bool {
+    Exemption::FailedSsh.applies_if(call.reason().as_deref() == Some("ssh-failed"))
 }
 
 /// Whether the harness gave up waiting for a scan, and so could not read its report.

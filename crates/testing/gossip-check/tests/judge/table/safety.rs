@@ -89,6 +89,9 @@ fn locks(rows: &mut Rows) {
     ] {
         rows.rule(rule, &lock, |run| run.fail("update-set", reason));
     }
+    rows.exemption(Exemption::FailedSsh, Rule::LockUnavailable, ["ssh-failed", "no-outcome"], |reason| {
+        lock.clone().fail("update-set", reason)
+    });
 
     // The recorded fences end in 260 to 274, and the update of element 5 has failed.
     for (rule, f, old, new) in [
@@ -150,6 +153,9 @@ fn pool_owners(rows: &mut Rows) {
     let owners = ":items [a b c] :workers [x y] :owners [[a x] [b x] [c y]] :starts 0";
     let pool = Run::start().call("read-owners", 10_000, 10_000, owners);
     rows.rule(Rule::PoolUnread, &pool, |run| run.fail("read-owners", "deadline"));
+    rows.exemption(Exemption::FailedSsh, Rule::PoolUnread, ["ssh-failed", "not-done"], |reason| {
+        pool.clone().fail("read-owners", reason)
+    });
 
     for (rule, old, new) in [
         (Rule::PoolKeepsStarting, ":starts 0", ":starts 1"),
