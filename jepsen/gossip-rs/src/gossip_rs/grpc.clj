@@ -11,7 +11,8 @@
     :details      the error's metadata"
   (:require
    [gossip-rs.error :refer [causes]]
-   [gossip-rs.grpc.message :as message])
+   [gossip-rs.grpc.message :as message]
+   [gossip-rs.hosts :as hosts])
   (:import
    (com.google.protobuf Any Descriptors$Descriptor
     Descriptors$MethodDescriptor DynamicMessage Message)
@@ -95,7 +96,7 @@
   ^ManagedChannel [^String host port tls headers]
   (let [credentials (or (:credentials tls) (InsecureChannelCredentials/create))]
     (-> (NettyChannelBuilder/forAddress host (int port) ^ChannelCredentials credentials)
-        (.overrideAuthority (or (:authority tls) (str host ":" port)))
+        (.overrideAuthority (or (:authority tls) (hosts/endpoint host port)))
         (.proxyDetector no-proxy)
         (.keepAliveTime 10 TimeUnit/SECONDS)
         (.keepAliveTimeout 2 TimeUnit/SECONDS)

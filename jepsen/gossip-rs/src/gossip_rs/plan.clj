@@ -3,7 +3,6 @@
   checks everything that can be checked without Jepsen."
   (:require
    [clojure.string :as str]
-   [gossip-rs.containers :as containers]
    [gossip-rs.custom :as custom]
    [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.hosts :as hosts]
@@ -30,38 +29,49 @@
         (usage-error! "--nodes-file " file ": it names no node"))))
 
 (defn- with-nodes
+  "From here on, :nodes are the servers' ids. Only SSH uses the :ssh-names."
   [{:keys [nodes node nodes-file], :as options}]
-  (let [nodes (vec (or (seq (concat (some-> nodes-file read-nodes) nodes node))
-                       (default-nodes)))]
-    (when (empty? nodes)
+  (let [names     (vec (or (seq (concat (some-> nodes-file read-nodes) nodes node))
+                           (default-nodes)))
+        addresses (map hosts/address names)
+        ids       (hosts/ids names)]
+    (when (empty? names)
       (usage-error! "none of n1 to n5 exists. Start them with docker/up,"
                     " or name others with --nodes"))
-    (when-not (apply distinct? nodes)
+    (when-not (apply distinct? names)
       (usage-error! "--nodes: a node is named more than once"))
-    (when-let [unknown (seq (remove hosts/address nodes))]
+    (when-let [unknown (seq (remove (zipmap names addresses) names))]
       (usage-error! "--nodes: no such host: " (str/join ", " unknown)
                     ". docker/up starts n1 to n5"))
+    ;; A partition needs the address from which a node connects to the others.
+    (when-not (apply = (map hosts/ipv6? addresses))
+      (usage-error! "--nodes: the addresses must all be IPv4, or all IPv6: "
+                    (str/join ", " addresses)))
+    (doseq [[name id] (map vector names ids)
+            :when     (not= name id)]
+      (println name "has the id" id))
     (-> (dissoc options :node :nodes-file)
-        (assoc :nodes nodes
-               :addresses (zipmap nodes (map hosts/address nodes))))))
+        (assoc :nodes ids
+               :ssh-names names
+               :addresses (zipmap ids addresses)))))
 
 (defn- await-nodes!
   "A run never continues with fewer nodes than were asked for. Only containers
   may still be starting."
-  [nodes]
-  (let [seconds (if (some containers/container nodes) 60 3)]
-    (when-let [missing (seq (hosts/await-ssh nodes seconds))]
+  [names]
+  (let [seconds (if (some hosts/container names) 60 3)]
+    (when-let [missing (seq (hosts/await-ssh names seconds))]
       (usage-error! "no SSH on " (str/join ", " missing) " within " seconds
                     " s. docker/up starts the containers, and --nodes selects fewer"))))
 
 (defn- with-jepsen-options
-  [{:keys [nodes concurrency], :as options}]
+  [{:keys [nodes ssh-names concurrency], :as options}]
   (let [[_ number per-node] (re-matches #"(\d+)(n)?" concurrency)]
     (assoc options
            :concurrency (cond-> (parse-long number) per-node (* (count nodes)))
            ;; A function, so that printing the options does not reveal it.
            :password (constantly (:password options))
-           :hosts (zipmap nodes (map (partial hosts/login options) nodes))
+           :hosts (zipmap nodes (map (partial hosts/login options) ssh-names))
            :leave-db-running? (:leave-db-running options)
            :logging-json? (:logging-json options))))
 
@@ -172,5 +182,5 @@
                     (assoc :default-bin programs/worker
                            :command (reproduction/invocation (System/getenv))))
         plans   (plans command options)]
-    (await-nodes! (:nodes options))
+    (await-nodes! (:ssh-names options))
     (assoc options :plans plans)))

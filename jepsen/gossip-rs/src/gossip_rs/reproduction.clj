@@ -37,7 +37,7 @@
   [test]
   [["--workload" (:workload test)]
    ["--nemesis" (:nemesis-name test)]
-   ["--nodes" (str/join "," (:nodes test))]
+   ["--nodes" (str/join "," (:ssh-names test (:nodes test)))]
    ["--time-limit" (:time-limit test)]
    ["--concurrency" (:workers test (:concurrency test))]
    ["--rate" (:rate test)]

@@ -5,6 +5,7 @@
    [gossip-rs.certs :as certs]
    [gossip-rs.grpc :as grpc]
    [gossip-rs.grpc.message :as message]
+   [gossip-rs.hosts :as hosts]
    [gossip-rs.verify :as verify])
   (:import
    (java.io Closeable)))
@@ -19,7 +20,17 @@
 
 (defn endpoint
   [test node]
-  (str (address test node) ":" port))
+  (hosts/endpoint (address test node) port))
+
+(defn ipv6?
+  "The nodes' addresses all have the same family."
+  [test]
+  (hosts/ipv6? (address test (first (:nodes test)))))
+
+(defn iptables
+  "The program that filters the nodes' packets."
+  [test]
+  (if (ipv6? test) "ip6tables" "iptables"))
 
 (defn endpoints
   "The endpoints of these nodes, in the form that our programs accept."
