@@ -10,6 +10,7 @@
    [gossip-rs.db :as db]
    [gossip-rs.error :as error]
    [gossip-rs.interrupt :as interrupt]
+   [gossip-rs.lost-connections :as lost-connections]
    [gossip-rs.options :as options]
    [gossip-rs.plan :as plan]
    [gossip-rs.remote :as remote]
@@ -29,9 +30,11 @@
 
 (defn- print-report
   "Returns the verdict. A run that crashed has none, unless it shows a violation."
-  [{:keys [crash interrupted?], :as test} {:keys [valid? report]}]
+  [{:keys [crash interrupted? history], :as test} {:keys [valid? report]}]
   (println)
-  (if (and crash (not interrupted?) (not (false? valid?)))
+  (if (and crash
+           (not (false? valid?))
+           (not (or interrupted? (lost-connections/stop-reason history))))
     (do (println (str "The run crashed: " crash " (see " (store/path test) ")"))
         :crashed)
     (do (println report)
@@ -68,15 +71,17 @@
     (run! println [(reproduction/command test) schedule])
     (spit (store/path! test "schedule.edn") schedule)
     (store/update-symlinks! test)
-    (cond-> test
+    (cond-> (assoc-in test [:remote :on-loss] (partial lost-connections/record! test))
       (:tls test) (assoc :certs (certs/create! test (store/path! test "certs"))))))
 
 (defn- run-quietly!
   "Omits Jepsen's printouts of the test map and of all results, which take hundreds
-  of lines. Both are stored with the run."
+  of lines. Both are stored with the run. Jepsen's download of the logs would skip a
+  file after a lost connection, and stop on all nodes if one is unreachable."
   [test]
   (with-redefs [jepsen/log-test-start! #(info "Results are in" (str (store/path %)))
-                jepsen/log-results     identity]
+                jepsen/log-results     identity
+                jepsen/snarf-logs!     db/collect-logs!]
     (util/with-shutdown-hook (interrupt/abort! test)
       (jepsen/run! test))))
 

@@ -11,6 +11,7 @@
    [gossip-rs.client.connection :as connection]
    [gossip-rs.client.pipeline :as pipeline]
    [gossip-rs.grpc :as grpc]
+   [gossip-rs.remote :as remote]
    [jepsen.client :as client])
   (:import
    (java.io Closeable)))
@@ -89,6 +90,15 @@
     (-> (complete conn op #(success op (api/perform test call op) @responses))
         (assoc :node @responder))))
 
+(defn- invoke-handler
+  [handler test op]
+  (try
+    (handler test op)
+    (catch clojure.lang.ExceptionInfo e
+      (if (remote/connection-error? e)
+        (remote/with-error op :ssh-failed e)
+        (throw e)))))
+
 (defrecord Client [handlers pipelines home conn]
   client/Client
   (open! [this test node]
@@ -100,7 +110,7 @@
 
   (invoke! [this test op]
     (if-let [handler (handlers (:f op))]
-      (handler test op)
+      (invoke-handler handler test op)
       (invoke-service this test op)))
 
   (teardown! [_ _])

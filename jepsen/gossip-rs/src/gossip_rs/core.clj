@@ -1,10 +1,10 @@
 (ns gossip-rs.core
   "Assembles a Jepsen test from a workload, the nemesis and a plan."
   (:require
-   [gossip-rs.checker :as checker]
    [gossip-rs.client :as client]
    [gossip-rs.db :as db]
    [gossip-rs.generator :as generator]
+   [gossip-rs.lost-connections :as lost-connections]
    [gossip-rs.nemesis :as nemesis]
    [gossip-rs.nemesis.heal :as heal]
    [gossip-rs.nemesis.reconfigure :as reconfigure]
@@ -80,7 +80,8 @@
            {:concurrency (:threads workload)
             :scan?       (contains? (:handlers workload) :plant)
             :logging     (logging opts)
-            :remote      (remote/->SSH (:hosts opts) (:password opts))
+            :remote      (assoc (remote/->SSH (:hosts opts) (:password opts))
+                                :on-login (os/reservation opts))
             :recording   (atom {})
             :nonserializable-keys [:recording]
             :os          (os/os)
@@ -88,4 +89,4 @@
             :client      ((:wrap-client faults) client)
             :nemesis     (:nemesis faults)
             :generator   [share-history-writer! (generator opts workload)]
-            :checker     (checker/checker (:checkers workload) (:perf faults))})))
+            :checker     (lost-connections/checker (:checkers workload) (:perf faults))})))

@@ -12,8 +12,9 @@
   []
   (when (= (node/control-boot-id) (node/boot-id))
     (node/install-script! program)
-    (node/sh "cd " node/dir "; setsid ./" program " >>" log " 2>&1 </dev/null &")))
+    (node/repeatable-sh "pkill -x " program "; cd " node/dir "; "
+                        "setsid ./" program " >>" log " 2>&1 </dev/null &")))
 
 (defn stop-recording!
   []
-  (node/sh "pkill -x " program " || true"))
+  (node/repeatable-sh "pkill -x " program " || true"))

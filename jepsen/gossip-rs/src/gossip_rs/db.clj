@@ -16,13 +16,17 @@
   (:require
    [clojure.java.io :as io]
    [clojure.string :as str]
+   [clojure.tools.logging :refer [info warn]]
    [gossip-rs.certs :as certs]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.containers :as containers]
    [gossip-rs.cpu :as cpu]
    [gossip-rs.disk :as disk]
+   [gossip-rs.error :as error]
+   [gossip-rs.hosts :as hosts]
    [gossip-rs.node :as node]
+   [gossip-rs.remote :as remote]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
    [jepsen.control.util :as cu]
@@ -71,7 +75,8 @@
                                       (not (:scanner-mutant? test)))
                              ["--mutant" (:mutant test)]))]
     (concat ["--id" node
-             "--listen" (str "0.0.0.0:" connection/port)
+             "--listen" (hosts/endpoint (if (connection/ipv6? test) "::" "0.0.0.0")
+                                        connection/port)
              "--advertise" (connection/endpoint test node)
              "--data" data
              "--log-format" "json"
@@ -105,22 +110,22 @@
 
 (defn running?
   []
-  (= "yes" (node/sh define-alive "alive && echo yes || true")))
+  (= "yes" (node/repeatable-sh define-alive "alive && echo yes || true")))
 
 (defn pid
   "The server's process id, or nil."
   []
-  (parse-long (node/sh define-alive "alive && echo $pid || true")))
+  (parse-long (node/repeatable-sh define-alive "alive && echo $pid || true")))
 
 (defn stopped?
   "Whether the server is stopped by a signal."
   []
-  (str/includes? (node/sh "ps -o stat= -C gossip-worker || true") "T"))
+  (str/includes? (node/repeatable-sh "ps -o stat= -C gossip-worker || true") "T"))
 
 (defn log-count
   "The number of lines in the server's log that contain this text."
   [text]
-  (parse-long (node/sh "grep -cF " (c/escape text) " " logfile " || true")))
+  (parse-long (node/repeatable-sh "grep -cF " (c/escape text) " " logfile " || true")))
 
 (def ^:private deaths-lock (Object.))
 
@@ -142,18 +147,19 @@
   "Records the node's death if it should be running and is not."
   [test node]
   (when (and (:up? (state test node)) (not (running?)))
-    (record-death! test node (node/sh "tail -n 1 " logfile " || true"))))
+    (record-death! test node (node/repeatable-sh "tail -n 1 " logfile " || true"))))
 
 (defn- stop-server!
   "Sends a signal, and waits up to 40 s until the server has exited."
   [test node signal script]
   (check-alive! test node)
   (set-state! test node :up? false)
-  (c/su (c/exec :timeout 40 :bash :-c
-                (str define-alive
-                     "pkill -" signal " -x gossip-worker; " script
-                     "pkill -CONT -x gossip-worker; "
-                     "while alive; do sleep 0.02; done"))))
+  (remote/repeatable
+    (c/su (c/exec :timeout 40 :bash :-c
+                  (str define-alive
+                       "pkill -" signal " -x gossip-worker; " script
+                       "pkill -CONT -x gossip-worker; "
+                       "while alive; do sleep 0.02; done")))))
 
 (defn terminate!
   "Shuts the server down cleanly. Its workers keep running."
@@ -175,7 +181,7 @@
              " >/dev/null 2>&1 </dev/null &")
     (try
       (cluster/retry seconds
-                     #(or (parse-long (node/sh "cat " code-file " || true"))
+                     #(or (parse-long (node/repeatable-sh "cat " code-file " || true"))
                           (when (cluster/serves? test node) :serves)
                           (throw (ex-info "still starting" {:starting? true}))))
       (catch clojure.lang.ExceptionInfo e
@@ -202,8 +208,9 @@
   their data. A node whose setup failed, or that was removed, has none."
   [test node]
   (when-let [^java.io.File data (io/file (:data (state test node)))]
-    (node/succeeds? :tar :-czf (node/path data-archive)
-                    :-C (.getParent data) (.getName data))))
+    (remote/repeatable
+      (node/succeeds? :tar :-czf (node/path data-archive)
+                      :-C (.getParent data) (.getName data)))))
 
 (defn discard-data!
   "Deletes the downloaded data folders."
@@ -216,8 +223,36 @@
   [test node]
   (when (:data (state test node))
     (doseq [[file name] (db/log-files (:db test) test node)
-            :when       (node/succeeds? :test :-e file)]
+            :when       (node/exists? file)]
       (c/download file (store/path! test node name)))))
+
+(defn- unless-unreachable
+  "Calls `f`, and returns nil. It logs and returns a failure of SSH instead of throwing
+  it, which would interrupt the work on the other nodes."
+  [activity f]
+  (try
+    (remote/without-trace f)
+    nil
+    (catch clojure.lang.ExceptionInfo e
+      (when-not (remote/connection-error? e)
+        (throw e))
+      (warn activity "failed:" (ex-message e))
+      e)))
+
+(defn collect-logs!
+  "Kills the servers, so that their files no longer change, and downloads those. If another
+  run has taken a node, ours can show nothing about the service, and gets no verdict."
+  [{:keys [db leave-db-running?], :as test}]
+  (info "Snarfing log files")
+  (store/update-symlinks! test)
+  (let [collect! (fn []
+                   (when-not leave-db-running?
+                     (db/kill! db test c/*host*))
+                   (download-logs! test c/*host*))
+        failures (c/with-all-nodes test
+                   (unless-unreachable "saving the logs" collect!))]
+    (when-let [taken (first (filter error/usage-error? (vals failures)))]
+      (throw taken))))
 
 (defn- start-cluster!
   [test]
@@ -225,30 +260,55 @@
     (c/on-nodes test members (partial db/start! (:db test)))
     (cluster/await-serving! test members 30)))
 
+(defn- require-accepted-settings!
+  "A server that refuses its flags, its port or its folder says so before its log begins."
+  [test node]
+  (let [line (node/repeatable-sh "grep -m 1 '^gossip-worker: ' " logfile " || true")]
+    (when (and (seq line) (not (running?)))
+      (set-state! test node :up? false)
+      (error/usage-error! node ": " line))))
+
+(defn- found-cluster!
+  [test]
+  (try
+    (start-cluster! test)
+    (catch clojure.lang.ExceptionInfo e
+      (c/on-nodes test require-accepted-settings!)
+      (throw e))))
+
+(defn- set-up!
+  [hooks test node]
+  ;; The file's existence shows that deaths were monitored.
+  (append-deaths! test "")
+  (install! test node)
+  (cpu/start-recording!)
+  (let [options  (mapv #(% test node) (keep :setup-node hooks))
+        settings (or (:node-settings test) (:tuning test))]
+    (set-state! test node
+                :old? (some? (:old-bin test))
+                :env (into (:env settings {}) (map :env) options)
+                :test-flags (mapcat :test-flags options)))
+  (wipe! test node))
+
+(defn- tear-down!
+  [{:keys [hooks], :as db} test node]
+  (supervisor/stop! "")
+  (cpu/stop-recording!)
+  (db/kill! db test node)
+  (run! #(% test node) (keep :teardown-node hooks))
+  (node/repeatable-sh "rm -rf " node/dir " "
+                      (when-not (containers/container node) node/cache-dir)))
+
 ;; `hooks` come from the workload and the nemesis. Each may have :setup-node and
 ;; :teardown-node. The first may return :env and :test-flags for the server.
 (defrecord DB [hooks states]
   db/DB
   (setup! [_ test node]
-    ;; The file's existence shows that deaths were monitored.
-    (append-deaths! test "")
-    (install! test node)
-    (cpu/start-recording!)
-    (let [options  (mapv #(% test node) (keep :setup-node hooks))
-          settings (or (:node-settings test) (:tuning test))]
-      (set-state! test node
-                  :old? (some? (:old-bin test))
-                  :env (into (:env settings {}) (map :env) options)
-                  :test-flags (mapcat :test-flags options)))
-    (wipe! test node))
+    (remote/without-trace #(set-up! hooks test node)))
 
   ;; Also runs before the setup, to clean up after a run that was killed.
   (teardown! [this test node]
-    (supervisor/stop! "")
-    (cpu/stop-recording!)
-    (db/kill! this test node)
-    (run! #(% test node) (keep :teardown-node hooks))
-    (node/sh "rm -rf " node/dir " " (when-not (containers/container node) node/cache-dir)))
+    (unless-unreachable "cleaning up" #(tear-down! this test node)))
 
   db/Primary
   (primaries [_ test]
@@ -256,20 +316,22 @@
 
   ;; Jepsen calls this once, when every node has its files.
   (setup-primary! [_ test _]
-    (start-cluster! test))
+    (remote/without-trace #(found-cluster! test)))
 
   db/Kill
   (start! [_ test node]
     (when-not (running?)
       (check-alive! test node)
-      (c/su (apply cu/start-daemon!
-                   {:logfile logfile
-                    :pidfile (node/path "pid")
-                    :chdir   node/dir
-                    :exec    (binary test node)}
-                   (command test node)))
+      ;; start-stop-daemon starts no second server.
+      (remote/repeatable
+        (c/su (apply cu/start-daemon!
+                     {:logfile logfile
+                      :pidfile (node/path "pid")
+                      :chdir   node/dir
+                      :exec    (binary test node)}
+                     (command test node))))
       (set-state! test node :up? true)
-      (node/sh (supervisor/script :start))
+      (node/repeatable-sh (supervisor/script :start))
       :started))
 
   (kill! [_ test node]
@@ -277,10 +339,10 @@
 
   db/Pause
   (pause! [_ _ _]
-    (node/sh "pkill -STOP -x gossip-worker; " (supervisor/script :pause) "true"))
+    (node/repeatable-sh "pkill -STOP -x gossip-worker; " (supervisor/script :pause) "true"))
 
   (resume! [_ _ _]
-    (node/sh "pkill -CONT -x gossip-worker; " (supervisor/script :resume) "true"))
+    (node/repeatable-sh "pkill -CONT -x gossip-worker; " (supervisor/script :resume) "true"))
 
   db/LogFiles
   (log-files [_ test node]

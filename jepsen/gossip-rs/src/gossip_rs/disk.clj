@@ -5,6 +5,7 @@
    [clojure.edn :as edn]
    [gossip-rs.node :as node]
    [gossip-rs.programs :as programs]
+   [gossip-rs.remote :as remote]
    [jepsen.control :as c]))
 
 (def ^:private root
@@ -30,15 +31,16 @@
   "Deletes the data. Returns the environment that the server needs on this disk."
   [{:keys [records-syncs? mutant]}]
   (if records-syncs?
-    (update-keys (inject! :create root (when mutant [:--mutant mutant])) name)
-    (do (c/su (c/exec :rm :-rf root))
+    (update-keys (remote/repeatable (inject! :create root (when mutant [:--mutant mutant])))
+                 name)
+    (do (node/repeatable-sh "rm -rf " root)
         {})))
 
 (defn delay-syncs!
   "Makes each sync take `ms` longer. Returns how many syncs the previous setting
   delayed."
   [ms]
-  (inject! :delay root ms))
+  (remote/repeatable (inject! :delay root ms)))
 
 (defn lose-power!
   "Discards everything that was not synced. The server must have been killed."

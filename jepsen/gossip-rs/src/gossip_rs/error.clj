@@ -1,5 +1,13 @@
 (ns gossip-rs.error
-  "Helpers for exceptions.")
+  "Helpers for exceptions."
+  (:require
+   [clojure.string :as str]))
+
+(defn abbreviate
+  "A text as one short line of a message."
+  [text]
+  (let [line (str/replace (str/trim (str text)) #"\s+" " ")]
+    (subs line 0 (min 200 (count line)))))
 
 (defn brief
   "An ex-info without a stack trace, which Jepsen would otherwise log."

@@ -54,6 +54,11 @@
   [call]
   (= :ok (:type call)))
 
+(defn ssh-failed?
+  "Whether SSH kept the suite from learning the outcome of a call or an operation."
+  [{:keys [error]}]
+  (and (vector? error) (= :ssh-failed (first error))))
+
 (defn ^:excuse possible?
   "Whether a call may have had an effect."
   [call]

@@ -29,10 +29,19 @@
   [& fragments]
   (c/su (c/exec :bash :-c (str/join fragments))))
 
+(defn repeatable-sh
+  "Like `sh`, for a script that is safe to repeat. See `remote/repeatable`."
+  [& fragments]
+  (remote/repeatable (apply sh fragments)))
+
 (defn succeeds?
   "Whether a command exits with 0."
   [& command]
   (= "yes" (sh (c/escape command) " >/dev/null 2>&1 && echo yes || true")))
+
+(defn exists?
+  [file]
+  (remote/repeatable (succeeds? :test :-e file)))
 
 (defn await-others!
   "A barrier without a timeout. A late node's own call times out, and ends the wait."
@@ -45,7 +54,7 @@
 (defn boot-id
   "Identifies the node's kernel."
   []
-  (sh "cat " boot-id-file " || true"))
+  (repeatable-sh "cat " boot-id-file " || true"))
 
 (defn control-boot-id
   "Identifies the control machine's kernel, if that is Linux."
@@ -80,7 +89,7 @@
   "Returns an installed program's version. If the program cannot start, as after a
   build for a newer libc, it throws the loader's error."
   [file name]
-  (let [output (sh (path name) " --version 2>&1 || echo \"(exit code $?)\"")]
+  (let [output (repeatable-sh (path name) " --version 2>&1 || echo \"(exit code $?)\"")]
     (when (re-find #"\(exit code \d+\)$" output)
       (throw (ex-info (str file " cannot start on " c/*host* ": "
                            (str/replace output "\n" " ")
@@ -99,18 +108,19 @@
          cached (str prefix (digest file))
          link   (str "mkdir -p $(dirname " (path name) ") && { ln -f " cached " "
                      (path name) " || cp -f " cached " " (path name) "; }")]
-     (when-not (succeeds? :bash :-c link)
+     (when-not (remote/repeatable (succeeds? :bash :-c link))
        ;; Only a complete upload gets the name with the digest.
-       (sh "mkdir -p $(dirname " cached "); rm -f " prefix "*")
+       (repeatable-sh "mkdir -p $(dirname " cached "); rm -f " prefix "*")
        (c/su (c/upload (.getCanonicalPath (io/file file)) (str prefix "new")))
-       (sh "chmod 755 " prefix "new && mv " prefix "new " cached " && " link))
+       (repeatable-sh "[ -e " cached " ] || { chmod 755 " prefix "new && "
+                      "mv " prefix "new " cached "; } && " link))
      (require-start! file name))))
 
 (defn install-script!
   "Installs a script of the folder `resources` in `dir`."
   [name]
-  (c/su (c/upload-resource! name (path name))
-        (c/exec :chmod "+x" (path name))))
+  (c/su (c/upload-resource! name (path name)))
+  (repeatable-sh "chmod +x " (path name)))
 
 (defn install-gossipctl!
   [test]
@@ -135,9 +145,15 @@
                       arguments))))
 
 (defn run-program
-  "Runs an installed client program, and returns its output."
+  "Runs an installed client program once, and returns its output. The node keeps the
+  result, so a repeat after a lost connection only waits for it and prints it."
   [test command]
-  (sh "cd " dir " && " (command-line test command)))
+  (repeatable-sh "cd " dir " && mkdir -p calls && call=calls/" (random-uuid) " || exit; "
+                 "exec 9>$call.lock && flock 9 || exit; "
+                 "if mkdir $call 2>/dev/null; then "
+                 (command-line test command) " >$call/out 2>$call/err 9>&-; "
+                 "echo $? >$call/exit; fi; "
+                 "cat $call/out; cat $call/err >&2; exit $(cat $call/exit || echo 1)"))
 
 (defn run-with-exit-code
   "Runs an installed client program, and returns its output followed by a line with
@@ -152,7 +168,7 @@
 
 (defn handler
   "A handler for an operation that runs commands on nodes. `(f test value)`
-  returns what it adds to the value. The operation fails if `f` throws."
+  returns what it adds to the value. The operation fails if `f` throws, unless SSH has failed."
   [f]
   (fn [test op]
     (try

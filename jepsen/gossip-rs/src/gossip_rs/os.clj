@@ -8,6 +8,7 @@
    [gossip-rs.hosts :as hosts]
    [gossip-rs.node :as node]
    [gossip-rs.part.quiet :as quiet]
+   [gossip-rs.remote :as remote]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
    [jepsen.db :as db]
@@ -15,37 +16,69 @@
   (:import
    (java.net ConnectException)))
 
-(def ^:private lock-script
-  "Locks the parent of `node/dir`, which exists before a run and is never removed.
-  A background process holds the lock until this SSH connection closes, so even a
-  run that is killed releases it."
-  (str "exec 9<\"$(dirname " node/dir ")\" || exit; "
-       "flock -w 3 9 || { echo busy; exit; }; "
-       "setsid tail -s 0.2 --pid=\"$1\" -f /dev/null >/dev/null 2>&1 </dev/null &"))
-
 (defn- refuse!
   "Ends the run if there is a `problem`."
   [node problem & advice]
   (when-not (str/blank? problem)
     (apply error/usage-error! node ": " (str/replace problem #"\s+" " ") advice)))
 
-(defn- lock!
-  [node]
-  ;; The login shell's parent is the SSH server's process for this connection.
-  (when (= "busy" (c/exec :bash :-c lock-script :bash (c/lit "$PPID")))
-    (error/usage-error! "another run is using " node ". Wait for it to end, or stop it")))
+(defn- missing-tools-script
+  [tools]
+  (str "for tool in " (str/join " " tools) "; do hash $tool || echo $tool; done"))
+
+;; The reservation
+
+(defn- lock-script
+  "Locks the parent of `node/dir`, which exists before a run and is never removed.
+  A background process holds the lock until this SSH connection closes, so even a
+  run that is killed releases it.
+
+  The node may not have noticed yet that our last connection is lost. So the script
+  first ends the last holder, which has `owner` in its command line."
+  [owner]
+  (str "pkill -f '^tail .* " owner "$'; "
+       "exec 9<\"$(dirname " node/dir ")\" || exit; "
+       "flock -w 3 9 || { echo busy; exit; }; "
+       ;; The session leader's parent is the SSH server's process for this connection.
+       "server=$(ps -o ppid= -p $(ps -o sid= -p $$)); "
+       "setsid tail -s 0.2 --pid $server -f /dev/null " owner " >/dev/null 2>&1 </dev/null &"))
+
+(defn- require-own-address!
+  [opts node]
+  (let [address (connection/address opts node)]
+    (when-let [other (some #(when (= address (connection/address opts %)) %)
+                           (remove #{node} (:nodes opts)))]
+      (refuse! node (str other " has the same address, " address)))))
+
+(defn- reserve!
+  [opts run-id node run]
+  (require-own-address! opts node)
+  (refuse! node (:out (run (missing-tools-script ["flock" "pkill" "ps" "setsid"])))
+           " must be installed")
+  (let [{:keys [exit out err]} (run (lock-script (str run-id "-" node ".owner")))]
+    (when (= "busy" (str/trim out))
+      (error/usage-error! "another run is using " node ". Wait for it to end, or stop it"))
+    (when-not (zero? exit)
+      (refuse! node (str "it cannot be reserved: " err)))))
+
+(defn reservation
+  "The :on-login of `gossip-rs.remote`. It reserves a node, also after a lost connection."
+  [opts]
+  (partial reserve! opts (random-uuid)))
+
+;; Checks
 
 (defn- require-root-and-tools!
-  [node]
-  (let [{:keys [exit err]} (c/su (c/ssh* (c/wrap-sudo {:cmd "true"})))]
+  [test node]
+  (let [{:keys [exit err]} (c/su (c/ssh* (c/wrap-sudo {:cmd "true"})))
+        iptables           (connection/iptables test)]
     (when-not (= 0 exit)
       (refuse! node (str "sudo failed: " (last (str/split-lines err)))
-               ". Check --username and --password")))
-  (refuse! node
-           (node/sh "for tool in iptables pgrep ss start-stop-daemon; do "
-                    "hash $tool || echo $tool; done")
-           " must be installed")
-  (node/sh "iptables -w -S INPUT"))
+               ". Check --username and --password"))
+    (refuse! node
+             (node/sh (missing-tools-script [iptables "ss" "start-stop-daemon" "tar" "timeout"]))
+             " must be installed")
+    (node/sh iptables " -w -S INPUT")))
 
 (defn- require-no-other-installation!
   [node]
@@ -81,19 +114,23 @@
                       " | grep -qE 'refused|open' || echo $peer; } & done; wait")
              " cannot be reached on port " connection/port)))
 
+(defn- set-up!
+  [reserved test node]
+  (remote/repeatable
+    (require-root-and-tools! test node)
+    (require-no-other-installation! node))
+  (node/await-others! test)
+  (swap! reserved assoc node c/*session*)
+  ;; The servers and partitions of a killed run would fail the check of the ports.
+  (db/teardown! (:db test) test node)
+  (node/await-others! test)
+  (remote/repeatable (require-ports! test node)))
+
 ;; `reserved` is an atom with the session of each node that this run may change.
 (defrecord OS [reserved]
   os/OS
   (setup! [_ test node]
-    (require-root-and-tools! node)
-    (lock! node)
-    (require-no-other-installation! node)
-    (node/await-others! test)
-    (swap! reserved assoc node c/*session*)
-    ;; The servers and partitions of a killed run would fail the check of the ports.
-    (db/teardown! (:db test) test node)
-    (node/await-others! test)
-    (require-ports! test node))
+    (remote/without-trace #(set-up! reserved test node)))
 
   (teardown! [_ _ node]
     (swap! reserved dissoc node)))

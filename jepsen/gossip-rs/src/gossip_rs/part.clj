@@ -11,7 +11,8 @@
     :views-generator  reads the gossip, after the last write
     :last-generator   runs last of all, and may destroy the cluster
     :handlers         {f (fn [test op] completion)}, for operations that are
-                      not plain requests to the service
+                      not plain requests to the service. A failure of SSH in one ends
+                      the run, unless its op is :optional?
     :setup-node       (fn [test node]), called before the node starts
     :teardown-node    (fn [test node])
     :events           a function that returns {f value}: scenarios that the

@@ -1,35 +1,37 @@
 (ns gossip-rs.remote
-  "Jepsen's Remote on the system's `ssh`, with one multiplexed connection for each
-  node. Every call has a timeout. One that times out may have run, so it is not retried."
+  "Jepsen's Remote on the system's `ssh`. Every call has a timeout. A command runs at
+  most once, unless it is declared `repeatable`. Transfers of files always are."
   (:require
    [clojure.java.io :as io]
    [clojure.string :as str]
-   [clojure.tools.logging :refer [warn]]
-   [gossip-rs.error :as error]
-   [gossip-rs.programs :as programs]
+   [clojure.tools.logging :refer [info warn]]
+   [gossip-rs.error :as error :refer [abbreviate]]
+   [gossip-rs.remote.connections :as connections]
+   [gossip-rs.remote.session :as session]
    [gossip-rs.reproduction :refer [shell-quote]]
    [jepsen.control.core :as core]
    [jepsen.util :as util])
   (:import
-   (java.io File StringWriter)
+   (java.io File)
    (java.nio.file Files LinkOption)
-   (java.nio.file.attribute FileAttribute)
-   (java.util.concurrent Semaphore TimeUnit)))
+   (java.util.concurrent Semaphore)))
 
 (def timeouts
-  "In milliseconds. Each further attempt to connect gets that much more time."
-  {:connect 10000, :command 45000, :transfer 300000})
+  "In milliseconds. Commands wait for a lost connection for the time of :reconnect."
+  {:connect 10000, :reconnect 30000, :command 45000, :transfer 300000})
 
-(def ^:private attempts 3)
+(def ^:private max-runs
+  "How often a repeatable command may run."
+  5)
 
-(def ^:private max-calls
-  "sshd allows ten sessions on a connection, including those that are closing."
-  6)
+(def ^:dynamic *repeatable?* false)
 
-(defn- abbreviate
-  [text]
-  (let [line (str/replace (str/trim (str text)) #"\s+" " ")]
-    (subs line 0 (min 200 (count line)))))
+(defmacro repeatable
+  "Declares that each command of the body is safe to repeat, also while its first run
+  continues. If its connection is lost, it is sent again."
+  [& body]
+  `(binding [*repeatable?* true]
+     ~@body))
 
 (def ^:private blocked (promise))
 
@@ -42,75 +44,91 @@
   (binding [*took-over?* true]
     (f)))
 
-(defn- open
-  "Logs in. Returns the :process that holds the connection, and its :socket."
-  [{:keys [node user arguments password], :as session} attempt]
-  (let [folder  (str (Files/createTempDirectory "gossip-ssh" (make-array FileAttribute 0)))
-        socket  (io/file folder "socket")
-        script  (io/file (io/resource "gossip-ssh"))
-        builder (programs/detached (list* script folder arguments))
-        _       (.put (.environment builder) "GOSSIP_SSH_PASSWORD" (password))
-        process (.start builder)
-        errors  (future (slurp (.getErrorStream process)))
-        problem (util/timeout (* attempt (:connect timeouts)) "timed out"
-                              (while (and (.isAlive process) (not (.exists socket)))
-                                (Thread/sleep 10))
-                              (when-not (.isAlive process) @errors))]
-    (when problem
-      (.destroy process))
-    (cond
-      (nil? problem)
-      {:process process, :socket socket}
+(defn- without-wrappers
+  "A command without the sudo, the shells and the cd that Jepsen and we put around it."
+  [cmd]
+  (str/replace cmd #"^(sudo .*? )?(bash -c \\*\"|cd [^;]*; *)+" ""))
 
-      (and (< attempt attempts) (not (re-find #"(?i)denied|host key" problem)))
-      (do (Thread/sleep 200)
-          (recur session (inc attempt)))
+(defn- lost?
+  "After a timeout, tells a silent connection from a command that hangs. If the node
+  does not answer another command either, the keep-alive ends the connection."
+  [connection]
+  (session/run (:socket connection) {:cmd "true", :timeout-ms (:command timeouts)})
+  (not (connections/alive? connection)))
 
-      :else
-      (throw (error/brief (str "no SSH connection to " user "@" node ": " (abbreviate problem))
-                          {:type :jepsen.control/ssh-failed})))))
+(defn- attempt!
+  "Returns the result of `session/run`. Throws unless another attempt could succeed."
+  [node {:keys [cmd timeout-ms], :as call} connection]
+  (let [{:keys [outcome text], :as result} (session/run (:socket connection) call)]
+    (case outcome
+      :no-shell (throw (connections/failure
+                         (str "the login shell on " node " ran no command: " (abbreviate text))
+                         {:refused? true}))
+      :timeout  (if (lost? connection)
+                  {:outcome :interrupted}
+                  (throw (error/brief (str node " did not respond within " timeout-ms " ms: "
+                                           (abbreviate cmd))
+                                      {:type ::timeout})))
+      result)))
 
-(defn- run-once!
-  "Copies `inputs` to the command, and its output to `file`, or else to :out."
-  [node socket {:keys [cmd inputs file timeout-ms]}]
-  ;; The proxy keeps ssh from opening a connection of its own.
-  (let [command ["ssh" "-F" "/dev/null" "-o" "ProxyCommand=false" "-S" socket "node" cmd]
-        process (.start (programs/detached command))
-        out     (StringWriter.)
-        copied  (future (io/copy (.getInputStream process) (or file out)))
-        err     (future (slurp (.getErrorStream process)))]
-    (future (with-open [in (.getOutputStream process)]
-              (run! #(io/copy % in) (remove nil? inputs))))
-    (try
-      (when-not (.waitFor process timeout-ms TimeUnit/MILLISECONDS)
-        (throw (error/brief (str node " did not respond within " timeout-ms " ms: "
-                                 (abbreviate cmd))
-                            {:type ::timeout})))
-      @copied
-      {:host node, :cmd cmd, :exit (.exitValue process), :out (str out), :err @err}
-      (finally
-        (.destroyForcibly (.toHandle process))))))
+(defn- run-in-session!
+  "Repeats `(attempt)` until it gets a session, which is safe for every command.
+  Calls `on-refusal` whenever the server has none left."
+  [node attempt on-refusal]
+  (let [deadline (+ (System/currentTimeMillis) (:command timeouts))]
+    (loop []
+      (let [{:keys [outcome text], :as result} (attempt)
+            refused? (str/includes? (str text) "Session open refused")]
+        (cond
+          (not= :no-session outcome)
+          result
 
-(defn- run-with-retries!
-  "Replaces a lost connection. Exit code 255 may also be the command's own."
-  [{:keys [node connection], :as session} call attempt]
-  (let [{:keys [process socket], :as used} @connection
-        result (run-once! node socket call)
-        probe  {:cmd "true", :timeout-ms (:command timeouts)}]
-    (cond
-      (or (not= 255 (:exit result)) (zero? (:exit (run-once! node socket probe))))
+          (< deadline (System/currentTimeMillis))
+          (throw (connections/failure
+                   (str "no SSH session on " node ": "
+                        (if refused? "it refuses them. Check its MaxSessions" (abbreviate text)))
+                   {:refused? true}))
+
+          :else
+          (do (when refused?
+                (on-refusal))
+              (Thread/sleep 20)
+              (recur)))))))
+
+(defn- interruption
+  [node cmd]
+  (connections/failure (str "the SSH connection to " node " was lost during a command,"
+                            " which may have run: " (abbreviate (without-wrappers cmd)))))
+
+(defn- run-call!
+  "Runs a command on any connection of the node, and returns Jepsen's form of the result."
+  [{:keys [node], :as link} {:keys [cmd], :as call}]
+  (loop [runs 1]
+    (let [result (run-in-session! node
+                                  #(connections/with-connection link (partial attempt! node call))
+                                  #(connections/add-extra! link))]
+      (cond
+        (= :done (:outcome result))
+        (assoc (dissoc result :outcome) :host node, :cmd cmd)
+
+        (and *repeatable?* (< runs max-runs))
+        (do (info "Repeating on" node (abbreviate (without-wrappers cmd)))
+            (recur (inc runs)))
+
+        :else
+        (throw (interruption node cmd))))))
+
+(defn- run-on-new!
+  "Runs a command on a connection that is not in use yet. Returns its :exit, :out and :err."
+  [node connection cmd]
+  (let [call    {:cmd cmd, :timeout-ms (:command timeouts)}
+        attempt #(if (connections/alive? connection)
+                   (attempt! node call connection)
+                   {:outcome :interrupted})
+        result  (run-in-session! node attempt (constantly nil))]
+    (if (= :done (:outcome result))
       result
-
-      (< attempt attempts)
-      (do (locking connection
-            (when (identical? used @connection)
-              (Process/.destroy process)
-              (reset! connection (open session 1))))
-          (recur session call (inc attempt)))
-
-      :else
-      (throw (error/brief (str "SSH to " node " failed: " (abbreviate (:err result)))
-                          {:type :jepsen.control/ssh-failed})))))
+      (throw (interruption node cmd)))))
 
 (defn- call!
   "Root skips sudo, which delays faults. Only a sudo that reads the password gets it."
@@ -123,13 +141,14 @@
         call   {:cmd cmd, :inputs [secret in], :file file, :timeout-ms (timeouts kind)}]
     (.acquire permits)
     (try
-      (run-with-retries! session call 1)
+      (run-call! session call)
       (finally
         (.release permits)))))
 
 (defn- transfer!
   [session context action]
-  (:out (core/throw-on-nonzero-exit (call! session :transfer (core/wrap-sudo context action)))))
+  (let [result (repeatable (call! session :transfer (core/wrap-sudo context action)))]
+    (:out (core/throw-on-nonzero-exit result))))
 
 (defn- upload-path!
   "Copies a file or a folder to the shell word `target`, or into it if that is a folder.
@@ -161,18 +180,38 @@
         "f" (as-root! {:cmd (str "cat " (shell-quote (io/file source path))), :file file})
         (warn "not downloaded, because it is no regular file:" source path)))))
 
+(defn- needs-password?
+  [session]
+  (not= 0 (:exit (repeatable (call! session :command {:cmd "sudo -k -n true"})))))
+
 ;; `hosts` maps each node to its `gossip-rs.hosts/login`. `password` is a function,
-;; because Jepsen stores and prints the passwords that it knows.
+;; because Jepsen stores and prints the passwords that it knows. The record may also have:
+;;
+;;   :on-login  (fn [node run]) prepares the first connection to a node, and each that
+;;              replaces it. `(run command)` returns the :exit, :out and :err
+;;   :on-loss   (fn [node]) is called for each lost connection
 (defrecord SSH [hosts password]
   core/Remote
   (connect [this {:keys [host]}]
-    (let [session (merge this (hosts host) {:node host, :permits (Semaphore. max-calls true)})
-          session (assoc session :connection (atom (open session 1)))
-          probe   (call! session :command {:cmd "sudo -k -n true"})]
-      (assoc session :sudo-asks? (not= 0 (:exit probe)))))
+    (let [on-login (:on-login this (constantly nil))
+          on-loss  (:on-loss this (constantly nil))
+          session  (connections/connect!
+                     (merge this
+                            (hosts host)
+                            {:node     host
+                             :timeouts timeouts
+                             :permits  (Semaphore. connections/max-calls true)
+                             :prepare! #(on-login host (partial run-on-new! host %))
+                             ;; After a signal, we end the connections ourselves.
+                             :on-loss  #(when-not (realized? blocked) (on-loss %))}))]
+      (try
+        (assoc session :sudo-asks? (needs-password? session))
+        (catch Exception e
+          (connections/disconnect! session)
+          (throw e)))))
 
   (disconnect! [this]
-    (Process/.destroy (:process @(:connection this))))
+    (connections/disconnect! this))
 
   (execute! [this _ action]
     (merge action (call! this :command action)))
@@ -190,7 +229,7 @@
     (if (= :jepsen.control/nonzero-exit type)
       (str host ": "
            (or (last (remove str/blank? (str/split-lines (str err))))
-               (str/replace (abbreviate cmd) #"^sudo .*? bash -c \"cd [^;]*; *" ""))
+               (abbreviate (without-wrappers cmd)))
            " (exit " exit ")")
       (first (str/split-lines (or (ex-message e) (str e)))))))
 
@@ -214,10 +253,29 @@
 
 (defn with-error
   "Adds an exception to an operation. Faults explain most failures, but not a command
-  that hangs, or an exception that is no ex-info. With those, the run cannot pass."
+  that hangs, or an exception that is no ex-info. With those, the run cannot pass.
+
+  After a failure of SSH the outcome is unknown, and so is the state of the node. The
+  run then ends, because it could blame the service for what the operation left undone.
+  It continues only if the operation is :optional?, so that nothing depends on it."
   [op reason e]
   (let [{:keys [type exit], :as data} (ex-data e)
         exit-code-of-timeout          124]
-    (cond-> (assoc op :error [reason (error-message e)])
-      (or (nil? data) (= ::timeout type) (= exit-code-of-timeout exit))
-      (assoc :unexplained? true))))
+    (if (connection-error? e)
+      (cond-> (assoc op :type :info, :error [:ssh-failed (error-message e)])
+        (not (:optional? op)) (assoc :abort? true))
+      (cond-> (assoc op :error [reason (error-message e)])
+        (or (nil? data) (= ::timeout type) (= exit-code-of-timeout exit))
+        (assoc :unexplained? true)))))
+
+(defn without-trace
+  "Calls `f`, which sets up a node or cleans it up. An ex-info then names a problem of the
+  machine, so it is thrown with a message of one line, and without a stack trace."
+  [f]
+  (try
+    (f)
+    (catch clojure.lang.ExceptionInfo e
+      (throw (error/brief (error-message e)
+                          (if (or (error/usage-error? e) (connection-error? e))
+                            (ex-data e)
+                            {}))))))

@@ -2,7 +2,8 @@
   "The folder that all nodes share. Real workers keep their files in it."
   (:require
    [clojure.string :as str]
-   [gossip-rs.node :as node]))
+   [gossip-rs.node :as node]
+   [gossip-rs.remote :as remote]))
 
 (defn path
   [test & names]
@@ -12,12 +13,13 @@
   "Why this node cannot use the folder, or nil if it sees a file from each node
   in it. All nodes must call this together. `required?` creates a missing folder."
   [test node required?]
-  (when (or required? (node/succeeds? :test :-d (:shared test)))
-    (node/succeeds? :install :-D "/dev/null" (path test (str "node-" node))))
-  (node/await-others! test)
-  (when-not (apply node/succeeds? :ls (map #(path test (str "node-" %)) (:nodes test)))
-    (str "the nodes do not share the folder " (:shared test)
-         "; name a shared one with --shared")))
+  (remote/repeatable
+    (when (or required? (node/succeeds? :test :-d (:shared test)))
+      (node/succeeds? :install :-D "/dev/null" (path test (str "node-" node))))
+    (node/await-others! test)
+    (when-not (apply node/succeeds? :ls (map #(path test (str "node-" %)) (:nodes test)))
+      (str "the nodes do not share the folder " (:shared test)
+           "; name a shared one with --shared"))))
 
 (defn require!
   [test node]
@@ -26,4 +28,4 @@
 
 (defn remove!
   [test _]
-  (node/succeeds? :rm :-rf (path test)))
+  (remote/repeatable (node/succeeds? :rm :-rf (path test))))

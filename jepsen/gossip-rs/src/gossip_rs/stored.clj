@@ -3,7 +3,7 @@
   (:require
    [clojure.edn :as edn]
    [clojure.tools.logging :refer [warn]]
-   [gossip-rs.checker :as checker]
+   [gossip-rs.lost-connections :as lost-connections]
    [gossip-rs.nemesis :as nemesis]
    [gossip-rs.side-load :as side-load]
    [gossip-rs.verify :as verify]
@@ -50,7 +50,7 @@
                    (from-first-release (:results stored)))
         checkers (when (<= first-rules-with-workload-checkers (:rules test 1))
                    (workload-checkers test (:results stored)))]
-    (assoc test :checker (checker/checker checkers (:perf (nemesis/package test))))))
+    (assoc test :checker (lost-connections/checker checkers (:perf (nemesis/package test))))))
 
 (defn ending
   "Whether and why a run ended early."

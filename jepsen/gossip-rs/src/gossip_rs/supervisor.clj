@@ -11,7 +11,7 @@
 (defn install!
   []
   ;; `gossip-rs.os` recognizes a run's folder by this file.
-  (node/sh "install -D /dev/null " (node/path program))
+  (node/repeatable-sh "install -D /dev/null " (node/path program))
   (node/install-script! program))
 
 (defn start!
@@ -22,17 +22,19 @@
     :log          the name of its log file
     :final-codes  the exit codes after which it is not restarted (default [0])"
   [test {:keys [name command log final-codes], :or {final-codes [0]}}]
-  (node/sh "cd " node/dir "; setsid ./" program " "
-           (c/escape [name (str/join " " final-codes)]) " "
-           (node/command-line test command)
-           " >>" log " 2>&1 </dev/null &"))
+  ;; The folder keeps a repeat from starting a second worker.
+  (node/repeatable-sh "cd " node/dir "; mkdir " (c/escape (str name ".started")) " || exit 0; "
+                      "setsid ./" program " "
+                      (c/escape [name (str/join " " final-codes)]) " "
+                      (node/command-line test command)
+                      " >>" log " 2>&1 </dev/null &"))
 
 (defn await-exit
   "Waits up to two seconds for a worker's final exit code, and returns it or nil."
   [name]
   (let [file (node/path (str name ".exit"))]
-    (parse-long (node/sh "for _ in {1..20}; do [ -s " file " ] || sleep 0.1; done; "
-                         "cat " file " 2>/dev/null || true"))))
+    (parse-long (node/repeatable-sh "for _ in {1..20}; do [ -s " file " ] || sleep 0.1; done; "
+                                    "cat " file " 2>/dev/null || true"))))
 
 (defn stop!
   "Signals the workers whose names start with `prefix`, by default with KILL. They
@@ -40,9 +42,9 @@
   ([prefix]
    (stop! prefix "KILL"))
   ([prefix signal]
-   (node/sh "for pid in $(pgrep -f '^/bin/sh ./" program " " prefix "'); do "
-            "kill -STOP $pid; pkill -" signal " -P $pid; pkill -CONT -P $pid; "
-            "kill -KILL $pid; done; true")))
+   (node/repeatable-sh "for pid in $(pgrep -f '^/bin/sh ./" program " " prefix "'); do "
+                       "kill -STOP $pid; pkill -" signal " -P $pid; pkill -CONT -P $pid; "
+                       "kill -KILL $pid; done; true")))
 
 (defn script
   "A script that applies a node's fault to its workers. `action` is :kill, :start,

@@ -15,6 +15,7 @@
    [gossip-rs.options :as options]
    [gossip-rs.plan :as plan]
    [gossip-rs.programs :as programs]
+   [gossip-rs.reproduction :as reproduction]
    [gossip-rs.verify :as verify]
    [gossip-rs.workload :as workload]
    [jepsen.core :as jepsen]
@@ -46,6 +47,19 @@
   (doseq [flag ["--seed" "--test-seed"]]
     (is (= [7] (map :seed (:plans (prepare (str "test " flag " 7")))))))
   (is (= 3 (count (distinct (map :seed (:plans (prepare "test --test-count 3"))))))))
+
+(deftest the-servers-get-ids-and-a-repeat-gets-the-ssh-names
+  (with-redefs [hosts/await-ssh (constantly nil)]
+    (let [prepare #(plan/prepare "test" (options/parse "test" ["--nodes" %]))
+          names   "admin@127.0.0.1,127.0.0.2,::ffff:127.0.0.3"
+          options (prepare names)
+          test    (core/settings options (first (:plans options)))]
+      (is (= {"127.0.0.1" "127.0.0.1", "127.0.0.2" "127.0.0.2", "ffff-127.0.0.3" "127.0.0.3"}
+             (:addresses test)))
+      (is (= ["admin" "root" "root"] (map (comp :user (:hosts test)) (:nodes test))))
+      (is (some #{names} (reproduction/arguments test)))
+      (is (thrown-with-msg? Exception #"all be IPv4, or all IPv6"
+                            (prepare "127.0.0.1,127.0.0.2,::1"))))))
 
 (deftest a-nodes-file-may-come-from-windows
   (fixtures/with-folder
@@ -225,6 +239,38 @@
              (is (.renameTo (.getCanonicalFile (io/file % "store/current")) moved))
              (dotimes [_ 2]
                (is (= code (cli/execute! "analyze" {:test (str moved)}))))))))))
+
+(defn- analyze-with-losses
+  "The exit code and the report of a run with this history that lost connections."
+  [history]
+  (let [lose! (fn [test]
+                (spit (store/path! test "deaths.edn") "")
+                (run! (:on-loss (:remote test)) ["n2" "n1" "n2"]))]
+    (fixtures/with-folder
+      (fn [folder]
+        (with-redefs [store/base-dir (str folder)
+                      jepsen/run!    (partial crash-after history lose!)]
+          (let [run  (str folder "/current")
+                code (binding [*out* (java.io.StringWriter.)]
+                       (cli/execute! "test" (prepare "test -w lock --nemesis none"))
+                       (cli/execute! "analyze" {:test run}))]
+            {:code   code
+             :report (slurp (str run "/report.txt"))
+             :result (slurp (str run "/result.json"))}))))))
+
+(deftest a-run-that-ssh-ended-is-unknown-and-may-be-repeated
+  (doseq [[f in] {:update-set  {:element 0, :final? true}
+                  :read-set    {:final? true}
+                  :read-owners {:items ["a"], :workers ["w"]}
+                  :read-job    {:job "j", :items ["a"], :final? true}
+                  :quiet       {}}
+          :let   [call {:f f, :in in, :type :info, :error [:ssh-failed "n2 is gone"], :abort? true}
+                  {:keys [code report result]} (analyze-with-losses
+                                                 (fixtures/sequential-history call))]]
+    (is (= 2 code) report)
+    (is (re-find #"\"retryable\": *true" result) report)
+    (is (str/includes? report "n2 is gone"))
+    (is (str/includes? report "lost the SSH connection to n1, n2 (2 times)"))))
 
 (defn- interrupt-and-copy!
   "Copies the run's folder as it is when the JVM halts."

@@ -7,8 +7,10 @@
    [gossip-rs.custom :as custom]
    [gossip-rs.db :as gdb]
    [gossip-rs.disk :as disk]
+   [gossip-rs.error :as error]
    [gossip-rs.fixtures :as fixtures]
    [gossip-rs.nemesis :as gnemesis]
+   [gossip-rs.remote.connections :as connections]
    [gossip-rs.verify :as verify]
    [jepsen.control :as c]
    [jepsen.control.core :as control]
@@ -209,6 +211,40 @@
         (is (= 0 (starts)))
         (db/setup-primary! (:db test) test "n1")
         (is (= 3 (starts)))))))
+
+(defn- unreachable
+  "Responds like running nodes, of which n2 has lost its SSH connection."
+  [command]
+  (when (= "n2" c/*host*)
+    (throw (connections/failure "n2 is gone")))
+  (running command))
+
+(deftest a-step-that-loses-ssh-ends-the-run-and-blames-nobody
+  (with-nodes {} unreachable
+    (fn [test _]
+      (doseq [[f value] {:pause ["n2"], :shrink ["n2"], :heal {:unmended nodes}}
+              :let      [op (invoke test f value)]]
+        (is (= {:value value, :error [:ssh-failed "n2 is gone"], :abort? true}
+               (select-keys op [:value :error :abort? :unexplained?])))))))
+
+(deftest an-unreachable-node-does-not-stop-the-cleanup-of-the-others
+  (with-nodes {} unreachable
+    (fn [test commands]
+      (gdb/collect-logs! test)
+      (c/on-nodes test (partial db/teardown! (:db test)))
+      (is (= 2 (count (filter #(str/includes? % "rm -rf /opt/gossip ") @commands))))
+      (is (empty? (gdb/nodes-where test :died?))))))
+
+(deftest a-server-that-refuses-its-settings-has-not-died-but-one-that-crashes-has
+  (doseq [[refusal died] {"gossip-worker: --advertise: invalid" [], "" ["n1"]}]
+    (with-nodes {:nodes ["n1"]} #(when (str/includes? % "grep -m 1") refusal)
+      (fn [test _]
+        (gdb/set-state! test "n1" :up? false)
+        (with-redefs [cluster/await-serving! (fn [& _] (throw (ex-info "did not serve" {})))]
+          (let [problem (is (thrown? Exception (db/setup-primary! (:db test) test "n1")))]
+            (is (= (empty? died) (error/usage-error? problem)))
+            (gdb/collect-logs! test)
+            (is (= died (gdb/nodes-where test :died?)))))))))
 
 (deftest the-node-that-the-others-wait-for-is-named
   (with-redefs [cluster/statuses (constantly [{:node "n1"} {:node "n3"}])]

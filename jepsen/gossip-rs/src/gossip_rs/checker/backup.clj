@@ -92,4 +92,4 @@
                         (str "restored " (:compared (:out restore)) " shards")
                         (str "no restore: " (get-in restore [:error 1] "not reached"))))
      :violations violations
-     :too-little-evidence? (nil? restore)}))
+     :too-little-evidence? (or (nil? restore) (h/ssh-failed? restore))}))

@@ -5,6 +5,7 @@
    [clojure.string :as str]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.faults :as faults]
+   [gossip-rs.nemesis.partition :as partition]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
    [jepsen.control :as c]))
@@ -21,8 +22,7 @@
          " htb rate 1gbit quantum 1514; "
          "tc qdisc add dev $dev parent " class-id
          " tbf rate " rate "bps burst 8kb latency 50ms; "
-         "tc filter add dev $dev parent " qdisc " protocol ip u32"
-         " match ip dst " address " flowid " class-id "; ")))
+         (partition/tc-filter qdisc address class-id))))
 
 (defn delayed-count
   "How often a packet had to wait, from the output of tc."
@@ -35,9 +35,9 @@
   "Removes the limits from the current node. Returns how often they delayed a packet."
   [_ _]
   (delayed-count
-    (node/sh "for dev in $(tc qdisc 2>/dev/null"
-             " | grep -oP 'htb " qdisc " dev \\K\\S+'); do "
-             "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
+    (node/repeatable-sh "for dev in $(tc qdisc 2>/dev/null"
+                        " | grep -oP 'htb " qdisc " dev \\K\\S+'); do "
+                        "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
 
 (defn- narrow-node!
   [rate test node]

@@ -17,6 +17,7 @@
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
+   [gossip-rs.remote :as remote]
    [jepsen.control :as c])
   (:import
    (java.math BigDecimal)
@@ -58,14 +59,14 @@
         others  (-> (update-vals (dissoc known node) :boot-id)
                     (assoc "the control machine" (node/control-boot-id)))
         facts   {:boot-id    boot-id
-                 :container? (node/succeeds? :bash :-c container-check)}]
+                 :container? (remote/repeatable (node/succeeds? :bash :-c container-check))}]
     (when-let [problem (system-clock-problem facts others)]
       (error/usage-error! "--system-clock: refused for " node ": " problem))))
 
 (defn- boot-time-ms
   "When the current node booted, by the control machine's clock."
   []
-  (let [uptime-s (parse-double (node/sh "read -r up _ </proc/uptime && echo $up"))]
+  (let [uptime-s (parse-double (node/repeatable-sh "read -r up _ </proc/uptime && echo $up"))]
     (- (System/currentTimeMillis) (long (* 1000 uptime-s)))))
 
 (defn kernel-time
@@ -90,18 +91,18 @@
   (let [offset (str (when-not (neg? wall-ms) "+") (decimal wall-ms 3))
         hook   (str "wall_offset_ms=" (if (= :hook method) wall-ms 0) "\\n"
                     "rate=" (decimal rate-ppm 6) "\\n")]
-    (node/sh (case method
-               :kernel   (str "touch " kernel-marker " && date -s "
-                              (kernel-time (+ (boot-time-ms) wall-ms)))
-               :faketime (write-atomically faketime-file offset)
-               :hook     "true")
-             " && "
-             (write-atomically hook-file hook))))
+    (node/repeatable-sh (case method
+                          :kernel   (str "touch " kernel-marker " && date -s "
+                                         (kernel-time (+ (boot-time-ms) wall-ms)))
+                          :faketime (write-atomically faketime-file offset)
+                          :hook     "true")
+                        " && "
+                        (write-atomically hook-file hook))))
 
 (defn- find-faketime
   []
-  (not-empty (node/sh "ls /usr/lib*/{,*/}faketime/libfaketimeMT.so.1 2>/dev/null"
-                      " | head -n 1")))
+  (not-empty (node/repeatable-sh "ls /usr/lib*/{,*/}faketime/libfaketimeMT.so.1 2>/dev/null"
+                                 " | head -n 1")))
 
 (defn- setup-node!
   [clocks test node]
@@ -131,10 +132,11 @@
 (defn- teardown-node!
   "A process that is killed leaves libfaketime's shared memory behind."
   [_ _]
-  (when (node/succeeds? :test :-e kernel-marker)
+  (when (node/exists? kernel-marker)
     (set-clocks! :kernel no-skew))
-  (node/sh "for file in /dev/shm/{faketime_shm,sem.faketime_sem}_*; do "
-           "grep -qs '^State:.[^ZX]' \"/proc/${file##*_}/status\" || rm -f \"$file\"; done"))
+  (node/repeatable-sh "for file in /dev/shm/{faketime_shm,sem.faketime_sem}_*; do "
+                      "grep -qs '^State:.[^ZX]' \"/proc/${file##*_}/status\" "
+                      "|| rm -f \"$file\"; done"))
 
 ;; Steps
 
@@ -160,7 +162,7 @@
     (c/with-nodes test nodes
       (set-clocks! (method c/*host*) (skews c/*host*))
       (when (= :faketime (method c/*host*))
-        (require-faketime! c/*host*)))
+        (remote/repeatable (require-faketime! c/*host*))))
     (when (some #(not= 1000000 (:rate-ppm %)) (vals skews))
       (cluster/retry 2 #(when (= before (readings))
                           (step/no-effect! "no node logged a new clock rate"))))

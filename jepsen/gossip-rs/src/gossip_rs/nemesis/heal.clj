@@ -6,6 +6,7 @@
   cluster still does not serve, that is a violation."
   (:require
    [clojure.string :as str]
+   [clojure.tools.logging :refer [warn]]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.db :as db]
    [gossip-rs.remote :as remote]
@@ -17,21 +18,33 @@
   [nodes]
   {:type :info, :f :heal, :value {:unmended (vec nodes)}})
 
+(defn- error-of
+  "Calls `f`, and returns nil or its error. A failure of SSH is thrown, and ends the run."
+  [f]
+  (try
+    (f)
+    nil
+    (catch Exception e
+      (when (remote/connection-error? e)
+        (throw e))
+      (warn "healing failed:" (remote/error-message e))
+      (remote/error-message e))))
+
 (defn- heal-nodes!
   "Returns {node error} for the nodes on which a command failed."
   [packages test]
   (->> (c/with-all-nodes test
-         (remote/error-of "healing" #(doseq [heal-node! (keep :heal-node packages)]
-                                       (heal-node! test c/*host*))))
+         (error-of #(doseq [heal-node! (keep :heal-node packages)]
+                      (heal-node! test c/*host*))))
        (filter val)
        (into (sorted-map))))
 
 (defn- heal-cluster!
   "Returns an error if the cluster does not recover within `seconds`."
   [packages test seconds]
-  (remote/error-of "healing" (fn []
-                               (run! #(% test seconds) (keep :heal-cluster packages))
-                               (cluster/await-serving! test (:nodes test) seconds))))
+  (error-of (fn []
+              (run! #(% test seconds) (keep :heal-cluster packages))
+              (cluster/await-serving! test (:nodes test) seconds))))
 
 (defn zero-ms
   "The wall clock at the history's time 0."

@@ -44,7 +44,7 @@
   (try
     (restore-members! test (step/timeout-s op))
     (catch clojure.lang.ExceptionInfo e
-      (throw (ex-info (remote/error-message e) {:reason :skipped})))))
+      (throw (ex-info (remote/error-message e) {:reason :skipped} e)))))
 
 (defn- change-each
   [test op nodes change!]

@@ -8,6 +8,7 @@
    [clojure.string :as str]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.faults :as faults]
+   [gossip-rs.hosts :as hosts]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
    [jepsen.control :as c]))
@@ -49,15 +50,18 @@
 (defn- add-chain
   "Our own chain comes first in INPUT, because a firewall's rules would accept the
   packets of established connections."
-  [chain]
-  (str "if iptables -w -N " chain " 2>/dev/null; then iptables -w -I INPUT -j " chain "; fi"))
+  [iptables chain]
+  (str "if " iptables " -w -N " chain " 2>/dev/null; then "
+       iptables " -w -I INPUT -j " chain "; fi"))
 
 (defn- remove-chain
-  "Also lists its rules."
+  "Also lists its rules. A killed run may have used the other family of addresses."
   [chain]
-  (str "if iptables -w -vnxL " chain " 2>/dev/null; then "
-       "iptables -w -D INPUT -j " chain "; "
-       "iptables -w -F " chain " && iptables -w -X " chain " || exit; fi; "))
+  (str/join (for [iptables ["iptables" "ip6tables"]
+                  :let     [command #(str iptables " -w " % " " chain)]]
+              (str "if " (command "-vnxL") " 2>/dev/null; then "
+                   (command "-D INPUT -j") "; "
+                   (command "-F") " && " (command "-X") " || exit; fi; "))))
 
 (defn filter-rule
   "The iptables rule for packets from an address.
@@ -79,7 +83,7 @@
 (defn clear-chain!
   "Removes a chain from the current node."
   [chain]
-  (node/sh (remove-chain chain) "true"))
+  (node/repeatable-sh (remove-chain chain) "true"))
 
 (defn add-filters!
   "Cuts these links with rules in a chain."
@@ -92,8 +96,8 @@
                  :when     (= node to)
                  :let      [one-way? (not-any? #{[to from]} cut)
                             address  (connection/address test from)]]
-             (c/escape (cons :iptables (filter-rule chain address kind one-way?))))
-           (cons (add-chain chain))
+             (c/escape (cons (connection/iptables test) (filter-rule chain address kind one-way?))))
+           (cons (add-chain (connection/iptables test) chain))
            (str/join " && ")
            node/sh))))
 
@@ -102,6 +106,13 @@
 (def ^:private qdisc
   "The handle of our queueing discipline, so that no other one is removed."
   "77:")
+
+(defn tc-filter
+  "The command that sends the packets for an address to a class of the device $dev."
+  [parent address class-id]
+  (str "tc filter add dev $dev parent " parent
+       (if (hosts/ipv6? address) " protocol ipv6 u32 match ip6" " protocol ip u32 match ip")
+       " dst " address " flowid " class-id "; "))
 
 (defn- netem-script
   "Sends the packets for these addresses through netem, in a fourth band that
@@ -114,9 +125,7 @@
        (case kind
          :delay    (str "delay " amount "ms; ")
          :throttle (str "rate " amount "bps; "))
-       (str/join (for [address addresses]
-                   (str "tc filter add dev $dev parent " qdisc " protocol ip u32"
-                        " match ip dst " address " flowid " qdisc "4; ")))))
+       (str/join (map #(tc-filter qdisc % (str qdisc "4")) addresses))))
 
 (defn- add-netem!
   "Returns the links that could not be slowed down, for lack of netem."
@@ -147,10 +156,10 @@
   "Removes our rules from the current node. Returns how many packets they matched."
   [_ _]
   (packet-count
-    (node/sh (remove-chain partition-chain)
-             "for dev in $(tc qdisc 2>/dev/null"
-             " | grep -oP 'prio " qdisc " dev \\K\\S+'); do "
-             "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
+    (node/repeatable-sh (remove-chain partition-chain)
+                        "for dev in $(tc qdisc 2>/dev/null"
+                        " | grep -oP 'prio " qdisc " dev \\K\\S+'); do "
+                        "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
 
 (defn- cut-links!
   [test cut how]

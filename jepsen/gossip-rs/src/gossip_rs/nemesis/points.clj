@@ -26,8 +26,7 @@
 
 (defn- reached?
   [test]
-  (some val (c/on-nodes test (fn [_ _]
-                               (node/succeeds? :test :-e (str folder "/reached"))))))
+  (some val (c/on-nodes test (fn [_ _] (node/exists? (str folder "/reached"))))))
 
 (defn- await-exchange!
   [state test op]
@@ -43,7 +42,7 @@
 
 (defn- release-node!
   [_ _]
-  (node/sh "rm -rf " folder))
+  (node/repeatable-sh "rm -rf " folder))
 
 (defn- release!
   [state test _]

@@ -12,6 +12,7 @@
    [gossip-rs.node :as node]
    [gossip-rs.part.command :as command]
    [gossip-rs.random :as random]
+   [gossip-rs.remote :as remote]
    [gossip-rs.shared :as shared]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
@@ -65,7 +66,8 @@
                                       :final-codes final-codes
                                       :command     (node/gossipctl test arguments)})))]
     (c/with-node test (first nodes)
-      (c/su (cu/write-file! (str/join "\n" (items (:test-seed test) job)) file))
+      (remote/repeatable
+        (c/su (cu/write-file! (str/join "\n" (items (:test-seed test) job)) file)))
       (node/run-program test (node/gossipctl test "run" "create" job "--lines" file)))
     (doseq [[[worker flags arguments] node] (map vector workers (cycle (reverse nodes)))]
       (start node (str job "-" worker)
@@ -92,7 +94,7 @@
   "The lines that a job's commands have printed on all nodes."
   [test job]
   (->> (c/with-all-nodes test
-         (node/sh "grep -aw -- " (c/escape job) " " (node/path log) " || true"))
+         (node/repeatable-sh "grep -aw -- " (c/escape job) " " (node/path log) " || true"))
        vals
        (mapcat str/split-lines)))
 
@@ -101,7 +103,7 @@
   [test job]
   (let [command (node/gossipctl test "run" "results" job (results-flag test true))
         lines   (c/with-node test (first (:nodes test))
-                  (str/split-lines (node/run-with-exit-code test command)))]
+                  (str/split-lines (remote/repeatable (node/run-with-exit-code test command))))]
     {:lines (pop lines), :exit-code (parse-long (peek lines))}))
 
 (defn- failed-items
@@ -113,7 +115,7 @@
 (defn- exit-code-after-skip
   [test job]
   (node/run-program test (node/gossipctl test "run" "skip" job))
-  (node/exit-code test (node/gossipctl test "wait" job)))
+  (remote/repeatable (node/exit-code test (node/gossipctl test "wait" job))))
 
 (defn- read-job!
   [jobs events test {:keys [job results?]}]

@@ -34,7 +34,7 @@
   (shared/require! test node)
   (node/install-gossipctl! test)
   (command/install! script)
-  (node/sh "echo 0 >" (c/escape (set-file test))))
+  (node/repeatable-sh "echo 0 >" (c/escape (set-file test))))
 
 (defn- hold-lock!
   "Returns the command's output, followed by the exit code of `gossipctl`."
@@ -66,7 +66,7 @@
 (defn- read-set
   [test _]
   (let [line (c/with-node test (first (:nodes test))
-               (node/sh "cat " (c/escape (set-file test))))]
+               (node/repeatable-sh "cat " (c/escape (set-file test))))]
     {:elements (mapv parse-long (rest (str/split line #"\s+")))}))
 
 (defn check
@@ -79,8 +79,10 @@
                         (for [call calls
                               :when (and (= :read-set (:f call)) (h/ok? call))]
                           (assoc call :f :read, :value (:elements (:out call)))))
+        unread? (every? h/ssh-failed? (filter #(= :read-set (:f %)) calls))
         result  (checker/check (checker/set) test (subhistory/history ops) {})]
-    (assoc result
+    (assoc (cond-> result unread? (dissoc :error))
+           :too-little-evidence? unread?
            :summary (str (:acknowledged-count result 0) " updates, "
                          (:lost-count result 0) " lost")
            :violations (when (false? (:valid? result))
@@ -120,7 +122,8 @@
                      :value {:element element
                              :node    (random/pick (random/rng test-seed :lock element)
                                                    nodes)}})
-        updates   #(gen/stagger 0.1 (map update-op (iterate inc %)))
+        updates   #(gen/stagger 0.1 (for [element (iterate inc %)]
+                                      (assoc (update-op element) :optional? true)))
         fenced?   (atom false)]
     {:threads         3
      :generator       (updates 1)

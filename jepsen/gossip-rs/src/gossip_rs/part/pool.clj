@@ -10,6 +10,7 @@
    [gossip-rs.node :as node]
    [gossip-rs.part.command :as command]
    [gossip-rs.random :as random]
+   [gossip-rs.remote :as remote]
    [gossip-rs.shared :as shared]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
@@ -87,8 +88,9 @@
 (defn- new-lines
   "The text that is appended to the journal in the next `seconds`."
   [test seconds]
-  (on-first-node test "size=$(stat -c %s \"$journal\"); sleep " (str seconds) "; "
-                 "tail -c +$((size + 1)) \"$journal\""))
+  (remote/repeatable
+    (on-first-node test "size=$(stat -c %s \"$journal\"); sleep " (str seconds) "; "
+                   "tail -c +$((size + 1)) \"$journal\"")))
 
 (defn- observe
   "The [item worker] of each running command. Each logs a line every 0.2 s."
@@ -124,7 +126,7 @@
 
 (defn- read-journal
   [test _]
-  {:lines (str/split-lines (on-first-node test "cat \"$journal\""))})
+  {:lines (str/split-lines (remote/repeatable (on-first-node test "cat \"$journal\"")))})
 
 ;; Generators
 
@@ -146,7 +148,7 @@
   [rng]
   (let [item (random/pick rng items)]
     (for [command (random/weighted rng [[1 ["add"]] [2 ["remove" "add"]] [1 ["remove"]]])]
-      (change-op command item))))
+      (assoc (change-op command item) :optional? true))))
 
 (defn- worker-change
   "Keeps two to four workers."

@@ -19,12 +19,12 @@
 
 (defn- sample
   [_ _]
-  (node/sh "set -e; "
-           "files=$(ls /proc/$(pgrep -nx gossip-worker)/fd); "
-           "echo open_files $(wc -w <<<$files); "
-           "exec 3<>/dev/tcp/127.0.0.1/" metrics-port "; "
-           "printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3; "
-           "timeout 10 grep -v _bucket <&3"))
+  (node/repeatable-sh "set -e; "
+                      "files=$(ls /proc/$(pgrep -nx gossip-worker)/fd); "
+                      "echo open_files $(wc -w <<<$files); "
+                      "exec 3<>/dev/tcp/127.0.0.1/" metrics-port "; "
+                      "printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3; "
+                      "timeout 10 grep -v _bucket <&3"))
 
 (defn- observe
   [test]
@@ -50,7 +50,7 @@
   (let [call (last (filter #(= :quiet (:f %)) (h/calls history)))]
     (merge {:valid?  :unknown
             :summary (get-in call [:error 1] "not reached")
-            :too-little-evidence? (nil? call)}
+            :too-little-evidence? (or (nil? call) (h/ssh-failed? call))}
            (select-keys (:out call) [:valid? :summary]))))
 
 (defn- generator

@@ -10,6 +10,7 @@
    [gossip-rs.client.connection :as connection]
    [gossip-rs.node :as node]
    [gossip-rs.programs :as programs]
+   [gossip-rs.remote :as remote]
    [gossip-rs.shared :as shared]
    [gossip-rs.supervisor :as supervisor]
    [jepsen.control :as c]
@@ -95,7 +96,7 @@
   so that some store a page after another has taken over their shard."
   [test _]
   (let [signal! #(c/with-node test %1
-                   (node/succeeds? :pkill %2 :-x "gossip-scan"))]
+                   (remote/repeatable (node/succeeds? :pkill %2 :-x "gossip-scan")))]
     (run! #(signal! % :-STOP) (:nodes test))
     (Thread/sleep (long (* 1500 lease-s)))
     (run! #(signal! % :-CONT) (:nodes test))))
@@ -123,9 +124,10 @@
   [{:keys [nodes]} number scan]
   (let [pause {:f :stop-scanners, :value {:scan scan}}
         kill  (fn [offset]
-                {:f     :kill-scanner
-                 :value {:scan scan
-                         :node (nth nodes (mod (+ number offset) (count nodes)))}})]
+                {:f         :kill-scanner
+                 :optional? true
+                 :value     {:scan scan
+                             :node (nth nodes (mod (+ number offset) (count nodes)))}})]
     [pause (kill 0) (kill 1) pause]))
 
 (defn- load-generator
