@@ -52,7 +52,9 @@
             events   (remove nil? [(summary test) (some->> reason (str "the run ended early: "))])
             row      {:valid?               (if reason :unknown true)
                       :too-little-evidence? true
-                      :summary              (str/join "; " events)}
+                      :summary              (str/join "; " events)
+                      ;; A short report leaves out the summary of a checker that has passed.
+                      :note                 (summary test)}
             checkers (cond-> checkers
                        (seq events) (assoc :ssh (part/checker (constantly row))))
             ending   (when reason

@@ -61,7 +61,7 @@
     :found       their violations, each with its :checker
     :violations  failures of nodes
     :doubts      unexplained problems, which no repeat of the run clears
-    :notes       remarks, such as substitutes for faults"
+    :notes       the :note of each operation and checker, such as a substitute for a fault"
   [ks {:keys [nodes], :as results} history]
   (let [heal           (last (filter #(and (= :heal (:f %)) (:error %)) history))
         [reason cause] (:error heal)]
@@ -76,7 +76,7 @@
 
                    (= :heal-failed reason)
                    (conj (str "healing: " cause)))
-     :notes      (vec (distinct (keep :note history)))}))
+     :notes      (vec (distinct (keep :note (concat history (map results ks)))))}))
 
 (defn scan-skipped
   "Why the run had no scan, or nil if it had one."
