@@ -2,6 +2,9 @@
 //!
 //! A missing leader or a node that is not ready counts as an outage only until the cluster must have recovered from
 //! its injected faults.
+//!
+//! These are the rules `guard`, `orphan`, `lock`, `forward` and `disk`, and the time of reads. They are checked while
+//! a leader serves with a fast disk.
 
 use super::health::{Health, Moment};
 use crate::world::hosts::{Host, WORKERS};

@@ -38,6 +38,8 @@ rules! {
     Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease];
     Guarantee(S5) => [UnknownOpId];
     Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang];
+    // An acknowledged entry and a granted vote are durable when the message leaves. A copy of the disk recovers what
+    // was synced. A read or a backup has every entry that it must, and agrees with the log.
     Guarantee(S8) => [
         EntryReplaced,
         MessageBeforeSync,
@@ -50,8 +52,11 @@ rules! {
     Guarantee(G1) => [MemberListedTwice];
     Guarantee(A1) => [LateResponse, LateRead];
     Guarantee(A3) => [WaitEndsEarly, LateChange, LateEndOfWatch];
+    // Responses and changes are prompt and in order. An error is definite only if the nodes rejected every attempt. A
+    // guard, lock or item that reports no effect has none in the log.
     Own("call") => [ForeignResponse, CallOutlastsDeadline, CallGivesUpEarly, LongRetryDelay, UnfoundedDefiniteError, DeniedEffect];
     Own("watch") => [WatchGoesBack, WatchMissesChange, WatchFails];
+    // A guard warns its holder in time, and loses its lease only if outages span 45 % of it.
     Own("guard") => [
         GuardStartsExpired,
         GuardIgnoresRejection,
@@ -61,11 +66,17 @@ rules! {
         GuardKeepsLease,
         GuardKeepsRenewing,
     ];
+    // No lease stays without a holder for over 3 s while the cluster serves.
     Own("orphan") => [GrantWithoutHolder, LeaseAfterHolder];
+    // Waiters get a lock in order, and a first lease that is left to expire keeps its length.
     Own("lock") => [LockCallFails, WaiterOvertaken, MinimumHoldCut];
+    // Items that fail on one worker run on the others.
     Own("pool") => [PoolStops, PoolItemsIdle];
+    // A forwarded write ends promptly, and its response agrees with the log.
     Own("forward") => [StubWriteHangs, StubWriteFails, DefiniteErrorInLog];
+    // A slow reader misses nothing.
     Own("reader") => [SlowWatchGoesBack, SlowWatchEndsEarly, PipelineMissesResponse, BackupUnreadable];
+    // The rate of requests returns to normal after the faults.
     Own("retries") => [
         ConnectionsAtRest,
         WritesAtRest,
@@ -74,17 +85,24 @@ rules! {
         RetriesOnNarrowLink,
         RetriesWithoutLeader,
     ];
+    // The experiments lose no lease that they must keep.
     Own("overload") => [LeasesLost, OtherTenantLosesLease, SavingItemsStop];
+    // Elections do not extend a lease for ever.
     Own("idle") => [LeaseNeverExpires];
+    // Limits hold, and a minority that is low on space stops nothing.
     Own("disk") => [RefusedDespiteSpace, AcceptedWithoutSpace];
     Own("memory") => [BudgetExceeded];
     Own("connections") => [DeadConnectionKept, FilesExhausted];
+    // All nodes apply each entry alike, notice a difference themselves, and contain it.
     Own("replicas") => [OutcomesDiffer];
     Own("digest") => [ComparisonFails, StatesDiffer];
     Own("comparison") => [AgreementUnnoticed];
     Own("unnoticed") => [DifferenceUnnoticed];
     Own("quarantine") => [DifferingNodeServes, QuarantineStopsCluster];
+    // No node exits, panics or logs an error without a cause.
     Own("node") => [NodeExits, NodeLogsError, NodeIgnoresSigterm];
+    // Each step of the operator ends, and a node without this cluster's data never serves. A majority elects a leader
+    // after a change or an allowed stop.
     Own("lifecycle") => [
         OutsiderServes,
         NoLeader,
@@ -95,8 +113,11 @@ rules! {
         RestoreLosesRun,
     ];
     Own("panic") => [Panic];
+    // Nothing leaks.
     Own("quiet") => [NotQuiet];
+    // The contract load gets the responses that it predicts.
     Own("contract") => [ContractBroken];
+    // The operator's own calls succeed.
     Own("simulation") => [OperatorFails];
     // Such a finding has the id of the guarantee that the checker names.
     Own("history") => [HistoryChecker];
@@ -113,6 +134,7 @@ pub(crate) enum Excuse {
     /// The time in which a leader may reject writes after a request for a transfer: four election timeouts.
     Transfer,
     /// The time in which a host must stop using a dead connection. The nodes' own timeout is 2.5 s.
+    /// It counts from the first use of an idle connection, and as an outage, because only a timeout can reveal one.
     DeadConnection,
     /// The percentage of its lease by which a guard's warning may be late. It allows for late timers.
     LateWarning,

@@ -1,4 +1,11 @@
 //! Runs real `gossipctl` processes, for the workloads with jobs, locks and pools.
+//!
+//! The seed chooses how each command is wrapped, treats SIGTERM and buffers its output
+//! (`jepsen/gossip-rs/resources/gossip-command`). It also kills, stops or pauses some job workers, or cuts off a write
+//! to their results. In both tiers, some job commands are killed or hang once.
+//!
+//! In local runs with a nemesis, the workers are cut off in turn, and their clocks drift and jump. This needs a
+//! dynamically linked `gossipctl`.
 
 use std::collections::BTreeMap;
 use std::fs;

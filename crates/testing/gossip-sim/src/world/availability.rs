@@ -2,6 +2,8 @@
 //!
 //! The checks only observe, so they do not change what a seed does.
 //! Time counts only while a majority is healthy and connected.
+//!
+//! Clients can reach every node. A sweep prints the longest delays and their seeds.
 
 use std::time::Duration;
 

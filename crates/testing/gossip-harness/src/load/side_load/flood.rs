@@ -2,6 +2,9 @@
 //!
 //! The quota is filled before the first grant, so nothing that the tenant's holder does can make room again.
 //! Every later request that adds data must therefore fail, and every request of the holder must succeed.
+//!
+//! The run is unknown if the quota was not reached, the holder completed no shard, or fewer claims or creations were
+//! rejected than there are callers. The workload, the faults and all checks, including A1 to A5, stay the same.
 
 mod growth;
 #[cfg(test)]
