@@ -81,7 +81,8 @@ impl Item {
         };
         let outcome = self.until_lost(checkpoint).await;
         if outcome.is_err() && guard.check() == Err(Lost::Unconfirmed) {
-            return outcome;
+            // The worker will send this cursor again.
+            return outcome.map_err(|error| error.indefinite_if(true));
         }
         self.unsaved().take_if(|unsaved| unsaved.key == cursor.key);
         match outcome {
