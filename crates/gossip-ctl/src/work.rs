@@ -32,7 +32,7 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, RunLoad, RunStatus};
+use gossip_client::{Client, Consistency, DEADLINE, Reason, RunLoad, RunStatus, TRANSPORT};
 use tokio::time::sleep;
 
 use crate::args::Work;
@@ -73,7 +73,17 @@ pub(super) async fn work(client: Client, json: bool, has_timeout: bool, args: Wo
         outcome = work => outcome,
         () = worker.shutdown.timeout(worker.args.grace) => Ok(()),
     };
-    worker.shutdown.failure().map_or(outcome, Err)
+    worker.shutdown.failure().map_or(outcome.map_err(without_earlier_attempts), Err)
+}
+
+/// A worker's exit code says why it stopped. That one of its earlier attempts was unanswered is of no use to its caller.
+fn without_earlier_attempts(mut failure: Failure) -> Failure {
+    if let Failure::Call { error, .. } = &mut failure {
+        let is_unanswered = [DEADLINE, TRANSPORT].contains(&error.reason.as_str())
+            || matches!(error.kind(), Reason::LeadershipLost | Reason::Timeout);
+        error.definite |= !is_unanswered;
+    }
+    failure
 }
 
 /// Waits until the run has started, because workers may come up while shards are still being registered.

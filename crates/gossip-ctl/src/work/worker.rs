@@ -76,12 +76,7 @@ impl Worker {
     /// Waits for a free shard. Returns `None` when the run has ended or the worker is stopping.
     pub(super) async fn claim(&self) -> Result<Option<LeaseGuard>, Error> {
         let claim = LeaseGuard::next(&self.client, self.run(), &self.name, lease_options(self.args.lease));
-        let outcome = self.shutdown.unless_stopping(claim).await.unwrap_or(Ok(None));
-        // The client releases a lease that an earlier claim may have got. So only the last failure sets the exit code.
-        outcome.map_err(|error| {
-            let is_unanswered = matches!(&error.reason[..], gossip_client::DEADLINE | gossip_client::TRANSPORT);
-            Error { definite: error.definite || !is_unanswered, ..error }
-        })
+        self.shutdown.unless_stopping(claim).await.unwrap_or(Ok(None))
     }
 
     /// Acquires this shard if it is free.
