@@ -48,7 +48,15 @@ pub(super) fn check(events: &[Event<'_>], rates_are_sane: bool) -> Vec<Broken> {
     for event in events.iter().filter(|event| !is_stale(event)) {
         if let Some(before) = last_sent.filter(|before| event.to < before.from) {
             let id = if before.is_read() || event.is_read() { S8 } else { L };
-            let what = format!("entry {} was answered before entry {} was requested", event.index, before.index);
+            let later = event.index;
+            let what = if before.is_read() {
+                format!(
+                    "a stale read: it saw only entry {}, although entry {later} was answered before it began",
+                    before.index
+                )
+            } else {
+                format!("entry {later} was answered before entry {} was requested", before.index)
+            };
             found.push(Broken::new(id, what, [before.call, event.call]));
         }
         if last_sent.is_none_or(|before| event.from > before.from) {
