@@ -1,13 +1,10 @@
-//! Tests the Maelstrom node on a simulated network: the properties that Maelstrom checks, and regression bounds on
-//! messages.
+//! Tests the Maelstrom node on a simulated network: its responses, and regression bounds on messages and latency.
+//! `tools/maelstrom` checks whole histories, with Maelstrom's own checkers.
 
 mod eventual;
-mod load;
 mod logs;
 mod net;
 mod process;
 mod protocol;
-mod registers;
 mod replicated;
 mod report;
-mod txns;

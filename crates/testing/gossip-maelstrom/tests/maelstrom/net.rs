@@ -22,10 +22,6 @@ pub(crate) struct Net {
     /// Each response and its time, by request id.
     pub(crate) replies: BTreeMap<u64, (Time, Value)>,
     pub(crate) log: Vec<String>,
-    /// Percent of messages between servers that are lost.
-    pub(crate) loss: u64,
-    /// The maximum extra latency in milliseconds. It reorders messages.
-    pub(crate) jitter: u64,
     latency: Duration,
     queue: BinaryHeap<Reverse<(Time, u64)>>,
     in_flight: BTreeMap<u64, (usize, usize, String)>,
@@ -50,8 +46,6 @@ impl Net {
             operations: 0,
             replies: BTreeMap::new(),
             log: Vec::new(),
-            loss: 0,
-            jitter: 0,
             latency: Duration::from_millis(latency_ms),
             queue: BinaryHeap::new(),
             in_flight: BTreeMap::new(),
@@ -158,11 +152,7 @@ impl Net {
     }
 
     fn send(&mut self, from: usize, to: usize, line: String) {
-        if self.loss > 0 && self.draw(100) < self.loss {
-            return;
-        }
-        let jitter = if self.jitter > 0 { self.draw(self.jitter * 1000) } else { 0 };
-        let at = self.now + self.latency + Duration::from_micros(jitter);
+        let at = self.now + self.latency;
         self.queue.push(Reverse((at, self.sequence)));
         self.in_flight.insert(self.sequence, (from, to, line));
     }
