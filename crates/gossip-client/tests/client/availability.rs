@@ -2,14 +2,12 @@
 //!
 //! Each fault lasts forever, and each test only waits for an outcome, so a busy machine cannot change the result.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossip_client::{Client, Error, Grant, LeaseGuard, LeaseOptions, Options};
+use gossip_programs::Relay;
 use gossip_proto::errors::ErrorDetail;
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::net::TcpListener;
 use tokio::time::{self, sleep, timeout};
 
 use crate::support::{Node, Reply, hint, refuse};
@@ -37,41 +35,14 @@ async fn changes(client: Client) -> Vec<u64> {
     changes
 }
 
-/// A TCP load balancer. Like haproxy, it leaves open connections at their node.
-struct Balancer {
-    address: String,
-    target: Arc<Mutex<String>>,
-    connections: watch::Receiver<usize>,
-}
-
-impl Balancer {
-    async fn to(address: &str) -> Balancer {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let target = Arc::new(Mutex::new(address.to_owned()));
-        let (count, connections) = watch::channel(0);
-        let balancer = Balancer { address: listener.local_addr().unwrap().to_string(), target, connections };
-        let target = Arc::clone(&balancer.target);
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                let node = target.lock().unwrap().clone();
-                count.send_modify(|count| *count += 1);
-                tokio::spawn(
-                    async move { copy_bidirectional(&mut client, &mut TcpStream::connect(node).await?).await },
-                );
-            }
-        });
-        balancer
-    }
-
-    /// Returns a client that is connected to `first`, while new connections reach a healthy node.
-    async fn client_left_at(first: &Node, attempt: Duration) -> Client {
-        let healthy = Node::start(vec![]).await;
-        let balancer = Balancer::to(&first.address).await;
-        let client = client(&[&balancer.address], attempt);
-        client.status().await.unwrap();
-        *balancer.target.lock().unwrap() = healthy.address;
-        client
-    }
+/// Returns a load balancer and a client that is connected to `first`, while new connections reach a healthy node.
+async fn client_left_at(first: &Node, attempt: Duration) -> (Relay, Client) {
+    let healthy = Node::start(vec![]).await;
+    let balancer = Relay::to(&first.address).await;
+    let client = client(&[&balancer.address], attempt);
+    client.status().await.unwrap();
+    balancer.point_at(&healthy.address);
+    (balancer, client)
 }
 
 #[tokio::test]
@@ -107,7 +78,7 @@ async fn behind_a_balancer_a_call_leaves_a_node_that_cannot_serve() {
         (Reply::Never, ATTEMPT),
     ] {
         let cut_off = Node::start(vec![]).await;
-        let client = Balancer::client_left_at(&cut_off, attempt).await;
+        let (_balancer, client) = client_left_at(&cut_off, attempt).await;
         cut_off.then(reply.clone());
         acquire(&client, Duration::ZERO).await.unwrap_or_else(|error| panic!("{reply:?}: {error}"));
     }
@@ -116,7 +87,7 @@ async fn behind_a_balancer_a_call_leaves_a_node_that_cannot_serve() {
 #[tokio::test]
 async fn behind_a_balancer_a_watch_leaves_a_node_that_has_fallen_behind() {
     let behind = Node::start(vec![]).await;
-    let client = Balancer::client_left_at(&behind, LONG).await;
+    let (_balancer, client) = client_left_at(&behind, LONG).await;
     behind.then(refuse("READ_UNCONFIRMED"));
     assert_eq!(timeout(LONG, changes(client)).await.unwrap(), [1, 2, 3]);
 }
@@ -125,17 +96,17 @@ async fn behind_a_balancer_a_watch_leaves_a_node_that_has_fallen_behind() {
 async fn a_connection_that_awaits_its_first_response_is_replaced_only_if_there_is_no_other_endpoint() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (silent, healthy) = (listener.local_addr().unwrap().to_string(), Node::start(vec![]).await);
-    let balancers = [Balancer::to(&silent).await, Balancer::to(&silent).await];
+    let balancers = [Relay::to(&silent).await, Relay::to(&silent).await];
     let options = Options { deadline: ATTEMPT * 10, attempt: ATTEMPT, ..Options::default() };
     let with_two = Client::lazy(balancers.iter().map(|balancer| balancer.address.clone()).collect(), options).unwrap();
     acquire(&with_two, Duration::ZERO).await.unwrap_err();
-    assert!(balancers.iter().all(|balancer| *balancer.connections.borrow() <= 1));
+    assert!(balancers.iter().all(|balancer| balancer.connections() <= 1));
 
-    let mut only = Balancer::to(&silent).await;
+    let only = Relay::to(&silent).await;
     let with_one = client(&[&only.address], ATTEMPT);
     let switch = async {
-        only.connections.wait_for(|connections| *connections > 0).await.unwrap();
-        *only.target.lock().unwrap() = healthy.address;
+        only.until_connected().await;
+        only.point_at(&healthy.address);
     };
     tokio::join!(acquire(&with_one, Duration::ZERO), switch).0.unwrap();
 }

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gossip_client::{Client, Consistency, Error, Health, Member, OpId, Options};
+use gossip_programs::Relay;
 use serde_json::Value;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, JoinSet};
 
 use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
 
@@ -120,33 +119,14 @@ async fn a_killed_node_is_dead_in_every_view_and_a_removed_one_is_still_seen() {
     }
 }
 
-/// Proxies connections until its task is aborted, and then closes them.
-async fn passage(to: String) -> (String, JoinHandle<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let task = tokio::spawn(async move {
-        let mut open = JoinSet::new();
-        loop {
-            let (mut near, _) = listener.accept().await.unwrap();
-            let to = to.clone();
-            open.spawn(async move {
-                if let Ok(mut far) = TcpStream::connect(&to).await {
-                    let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
-                }
-            });
-        }
-    });
-    (address, task)
-}
-
 /// Three nodes, with a partition between n1 and n2. The partition starts after the bootstrap, which needs all three.
 async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);
     let peers = format!("n1={},n2={},n3={}", addresses[0], addresses[1], addresses[2]);
-    let (to_n2, first) = passage(addresses[1].clone()).await;
-    let (to_n1, second) = passage(addresses[0].clone()).await;
-    let detours = [format!("n2={to_n2}"), format!("n1={to_n1}")];
+    let to_n2 = Relay::to(&addresses[1]).await;
+    let to_n1 = Relay::to(&addresses[0]).await;
+    let detours = [format!("n2={}", to_n2.address), format!("n1={}", to_n1.address)];
     let nodes = (0..3).map(|index| {
         let mut how = vec!["--peers", &peers[..]];
         how.extend(detours.get(index).into_iter().flat_map(|detour| ["--unsafe-testing", "--peer-via", detour]));
@@ -159,8 +139,7 @@ async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
         let node = client.pinned(&node.address);
         until("a cluster that has begun", async || node.status().await.is_ok_and(|status| status.ready)).await;
     }
-    first.abort();
-    second.abort();
+    drop([to_n1, to_n2]);
     (folder, nodes, client)
 }
 

@@ -1,54 +1,13 @@
-//! Stale names and links that work in only one direction.
+//! Stale names and links that work in only one direction. A relay stands for a DNS name.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossip_client::{Client, OpId, Options};
+use gossip_programs::Relay;
 use serde_json::{Value, json};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, scrape, until};
-
-/// Stands for a DNS name: a new target affects only new connections. Dropping it closes all of them.
-struct Name {
-    address: String,
-    target: Arc<Mutex<Option<String>>>,
-    _relay: JoinSet<()>,
-}
-
-impl Name {
-    async fn unresolved() -> Name {
-        let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let target = Arc::new(Mutex::new(None::<String>));
-        let current = Arc::clone(&target);
-        let mut relay = JoinSet::new();
-        relay.spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((mut caller, _)) = listener.accept().await {
-                let Some(target) = current.lock().unwrap().clone() else { continue };
-                connections.spawn(async move {
-                    let mut node = TcpStream::connect(target).await?;
-                    caller.set_nodelay(true).and(node.set_nodelay(true))?;
-                    copy_bidirectional(&mut caller, &mut node).await
-                });
-            }
-        });
-        Name { address, target, _relay: relay }
-    }
-
-    async fn of(address: &str) -> Name {
-        let name = Name::unresolved().await;
-        name.point_at(address);
-        name
-    }
-
-    fn point_at(&self, address: &str) {
-        *self.target.lock().unwrap() = Some(address.into());
-    }
-}
 
 fn peers<'a>(addresses: impl Iterator<Item = &'a String>) -> String {
     (1..).zip(addresses).map(|(n, address)| format!("n{n}={address}")).collect::<Vec<_>>().join(",")
@@ -62,7 +21,7 @@ async fn is_recorded(cluster: &Cluster, node: usize, address: &str) -> bool {
 #[ignore = "slow"]
 async fn stale_names_are_used_while_they_work_and_never_recorded() {
     let addresses = free_addresses(3);
-    let names = [Name::of(&addresses[0]).await, Name::of(&addresses[1]).await, Name::of(&addresses[2]).await];
+    let names = [Relay::to(&addresses[0]).await, Relay::to(&addresses[1]).await, Relay::to(&addresses[2]).await];
     let rotate = |by: usize| (0..3).for_each(|n| names[n].point_at(&addresses[(n + by) % 3]));
     let peers = peers(names.iter().map(|name| &name.address));
     let seeds = names.each_ref().map(|name| &name.address[..]).join(",");
@@ -97,7 +56,7 @@ async fn stale_names_are_used_while_they_work_and_never_recorded() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_advertised_name_that_resolves_late_is_recorded() {
     let mut cluster = Cluster::start(3, &[]).await;
-    let name = Name::unresolved().await;
+    let name = Relay::without_target().await;
     cluster.nodes[2].restart_with(&["--advertise".into(), name.address.clone()]);
     let has_tried = |node: &Node| node.log().contains("a peer is unreachable at its advertised address");
     until("a failed check at each peer", async || cluster.nodes[..2].iter().all(has_tried)).await;
@@ -142,7 +101,7 @@ async fn expect_healthy(cluster: &Cluster, metrics: &[String], healthy: usize) {
 async fn a_follower_that_cannot_reach_its_peers_is_reported_and_ends_its_watches() {
     let mut addresses = free_addresses(6);
     let metrics = addresses.split_off(3);
-    let links = [Name::of(&addresses[0]).await, Name::of(&addresses[1]).await];
+    let links = [Relay::to(&addresses[0]).await, Relay::to(&addresses[1]).await];
     let via = peers(links.iter().map(|link| &link.address));
     let cluster = Cluster::spawn(addresses, &["--unsafe-testing"], None, |name| {
         let node = usize::from(name.as_bytes()[1] - b'1');

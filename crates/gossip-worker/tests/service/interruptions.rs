@@ -4,11 +4,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use gossip_client::{Consistency, OpId, ShardSpec};
+use gossip_programs::Relay;
 use nix::sys::signal::Signal;
 use sha2::{Digest, Sha256};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, gossipctl_command, retried, until};
@@ -149,16 +147,6 @@ async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
     until_voter(&cluster, "n3").await;
 }
 
-/// Forwards traffic at 500 KB per second.
-async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
-    let mut buffer = vec![0; 16 << 10];
-    while let Ok(count @ 1..) = from.read(&mut buffer).await
-        && to.write_all(&buffer[..count]).await.is_ok()
-    {
-        sleep(Duration::from_micros(2 * count as u64)).await;
-    }
-}
-
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_snapshot_arrives_over_a_slow_link_while_the_leader_keeps_writing() {
@@ -168,21 +156,11 @@ async fn a_snapshot_arrives_over_a_slow_link_while_the_leader_keeps_writing() {
     cluster.client.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
     cluster.client.register_shards(OpId::random(), "large", (0..200).map(shard).collect(), true).await.unwrap();
 
-    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let advertised = proxy.local_addr().unwrap().to_string();
     let address = free_addresses(1).remove(0);
-    let target = address.clone();
-    tokio::spawn(async move {
-        while let Ok((caller, _)) = proxy.accept().await {
-            let Ok(node) = TcpStream::connect(&target).await else { continue };
-            let (from_caller, to_caller) = caller.into_split();
-            let (from_node, to_node) = node.into_split();
-            tokio::spawn(throttle(from_caller, to_node));
-            tokio::spawn(throttle(from_node, to_caller));
-        }
-    });
-    cluster.client.add_node("n2", &advertised).await.unwrap();
-    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &advertised];
+    let link = Relay::to(&address).await;
+    link.limit_rate(500_000);
+    cluster.client.add_node("n2", &link.address).await.unwrap();
+    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &link.address];
     let _n2 = Node::new(cluster.folder.path(), "n2", &address, &flags);
     until("the transfer", async || cluster.nodes[0].log().contains("sending a snapshot")).await;
     // Write more than a quarter of the state's size, which would normally trigger a new snapshot.
