@@ -9,6 +9,9 @@ export CARGO_TARGET_DIR=$PWD/target
 optimized_programs=('--test='{consensus,coordination,gossip,judge,maelstrom,service,simulator})
 optimized_dir=$CARGO_TARGET_DIR/mutants
 
+# The tests of the nightly runner take a minute, and test no code of the service. All of them count as slow.
+runner_program=--test=release
+
 # optimized_cargo COMMAND ARGUMENT...: the second build, which can plant bugs. It reuses the libraries of the first.
 optimized_cargo() {
     CARGO_BUILD_BUILD_DIR=$CARGO_TARGET_DIR cargo "$1" --locked --workspace --features mutants \
@@ -17,14 +20,14 @@ optimized_cargo() {
 
 build_optimized() { optimized_cargo build "${optimized_programs[@]}" --bin=gossip{-worker,-scan,ctl}; }
 
-# Prints `--test=NAME` for each test program of the workspace.
+# Prints `--test=NAME` for each test program of the workspace, except that of the nightly runner.
 test_programs() {
     local file
     for file in crates/{,testing/}gossip-*/tests/{*.rs,*/main.rs}; do
         if [[ -f $file && $file != */gossip-client-sim/* ]]; then
             echo "--test=$(basename "${file%/main.rs}" .rs)"
         fi
-    done | sort -u
+    done | sort -u | sed "/^$runner_program$/d"
 }
 
 # run_buffered SELECTION ARGUMENT...: runs the tests that one option of `cargo test` selects, and then prints all of their output.
@@ -45,11 +48,13 @@ quick_tests() (
 )
 
 slow_tests() {
-    local program programs=()
+    local program programs=() code=0
     for program in $(test_programs); do
         [[ " ${optimized_programs[*]} " == *" $program "* ]] || programs+=("$program")
     done
-    cargo test --locked --workspace --no-fail-fast --lib --bins "${programs[@]}" -- --ignored "$@"
+    cargo test --locked --workspace --no-fail-fast --lib --bins "${programs[@]}" -- --ignored "$@" || code=1
+    cargo test --locked --workspace "$runner_program" -- --include-ignored "$@" || code=1
+    return "$code"
 }
 
 sweeps() { optimized_cargo test --no-fail-fast "${optimized_programs[@]}" -- --ignored "$@"; }

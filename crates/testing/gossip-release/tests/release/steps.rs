@@ -110,6 +110,15 @@ fn the_two_parts_together_are_all_steps_and_share_only_the_build() {
 }
 
 #[test]
+fn the_tests_of_the_nightly_runner_are_not_among_the_quick_ones() {
+    let checkout = with_real_script();
+    checkout.write("crates/testing/gossip-release/tests/release/main.rs", "");
+    checkout.script("path/cargo", "[[ $* != *--test=release* ]]");
+    checkout.expect(0, "tools/test");
+    checkout.expect(1, "tools/test --rest");
+}
+
+#[test]
 fn the_toolchain_is_changed_only_on_request() {
     let checkout = with_real_script();
     checkout.script("path/rustup", "touch installed");
