@@ -53,8 +53,12 @@ pub(crate) fn run(mut record: Record<'_>, previous: Option<Results>) -> Result<V
     let parts = if selection.parts.is_empty() { purpose.parts().collect() } else { selection.parts.clone() };
     stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
 
+    // A refused archive must not erase earlier results, and a failed build must not leave them as its own.
+    programs::unpack_named_archive(&parts, programs)?;
+    if record.facts.get(environment::RESUMED).is_none() {
+        results::remove_earlier(out)?;
+    }
     programs::prepare(&parts, programs)?;
-    // Only now, so that a refused archive does not erase earlier results.
     record.save()?;
 
     process::catch_signals()?;

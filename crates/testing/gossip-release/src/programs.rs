@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use crate::checkout::Checkout;
 use crate::environment;
 use crate::process;
-use crate::settings::{Part, Programs};
+use crate::settings::{BadInput, Part, Programs};
 
 /// The folder of the programs of `make build`.
 pub(crate) const BUILT: &str = "target/release";
@@ -22,27 +22,42 @@ pub(crate) const BEFORE_DIGEST: &str = ", SHA-256 ";
 
 const NAMES: [&str; 3] = ["gossip-worker", "gossipctl", "gossip-scan"];
 
-/// Provides the programs for those of the parts that run real nodes.
+fn has_cluster(parts: &[Part]) -> bool {
+    parts.iter().any(|part| Part::WITH_CLUSTER.contains(part))
+}
+
+/// Unpacks the archive that the user named, if a part needs it.
+pub(crate) fn unpack_named_archive(parts: &[Part], programs: &Programs) -> Result<()> {
+    match programs {
+        Programs::Archive(archive) if has_cluster(parts) => {
+            ensure!(archive.is_file(), BadInput(format!("NIGHTLY_ARCHIVE={}: no such file", archive.display())));
+            unpack(archive)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Builds the remaining programs for those of the parts that run real nodes.
 pub(crate) fn prepare(parts: &[Part], programs: &Programs) -> Result<()> {
-    let has_cluster = parts.iter().any(|part| Part::WITH_CLUSTER.contains(part));
-    if has_cluster {
-        prepare_archive(programs)?;
+    if has_cluster(parts) {
+        if *programs == Programs::Dist {
+            unpack_dist()?;
+        }
         stdout::line(format_args!("testing the programs in {}", folder(programs)));
     }
 
     // Even with an archive, Jepsen plans and checks with the checkout's build.
-    if has_cluster || parts.contains(&Part::JepsenMutants) {
+    if has_cluster(parts) || parts.contains(&Part::JepsenMutants) {
         build("gossip-verify")?;
     }
     Ok(())
 }
 
-/// Unpacks the archive, if there is one. That of `make dist` is built, unless it exists for this commit.
-fn prepare_archive(programs: &Programs) -> Result<()> {
-    let Some(archive) = archive(programs) else { return Ok(()) };
-    let unpacked = unpack(&archive);
-    if unpacked.is_ok() || *programs != Programs::Dist {
-        return unpacked;
+/// Unpacks the archive of `make dist`. It is built, unless it exists for this commit.
+fn unpack_dist() -> Result<()> {
+    let archive = dist_archive();
+    if unpack(&archive).is_ok() {
+        return Ok(());
     }
     let built = process::command("tools/dist").args(["--no-image", ARCH]).status().context("starting tools/dist")?;
     ensure!(built.success(), "tools/dist failed. To test {BUILT} instead, set NIGHTLY_ARCHIVE to an empty value");
@@ -69,11 +84,15 @@ pub(crate) fn facts(programs: &Programs) -> Vec<(String, String)> {
     [(environment::PROGRAMS.into(), origin)].into_iter().chain(digests).collect()
 }
 
-fn archive(programs: &Programs) -> Option<PathBuf> {
+fn dist_archive() -> PathBuf {
     let version = env!("CARGO_PKG_VERSION");
+    format!("target/packages/gossip-rs-{version}-{ARCH}-linux.tar.gz").into()
+}
+
+fn archive(programs: &Programs) -> Option<PathBuf> {
     match programs {
         Programs::Built => None,
-        Programs::Dist => Some(format!("target/packages/gossip-rs-{version}-{ARCH}-linux.tar.gz").into()),
+        Programs::Dist => Some(dist_archive()),
         Programs::Archive(path) => Some(path.clone()),
     }
 }

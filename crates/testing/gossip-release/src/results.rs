@@ -1,4 +1,4 @@
-//! Reads and locks the folder of a nightly run.
+//! Reads, locks and clears the folder of a nightly run.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -7,15 +7,20 @@ use anyhow::{Context, Result, ensure};
 use fs4::fs_std::FileExt;
 
 use crate::environment::{self, Facts};
-use crate::process;
 use crate::rows::{self, Row};
-use crate::settings::BadInput;
+use crate::settings::{BadInput, Part};
+use crate::{plan, process};
 
 /// The folder of a sign-off's nightly run, within the folder of that sign-off.
 pub(crate) const SIGNOFF_FOLDER: &str = "nightly";
 
 /// The file with a line for each finished step: the number of rows at its end, a tab, and its name.
 pub(crate) const STEPS_FILE: &str = "steps.tsv";
+
+pub(crate) const SUMMARY_FILE: &str = "summary.md";
+
+/// The file that lists the folders in which every run passed.
+pub(crate) const PASSED_FILE: &str = "passed-folders.txt";
 
 #[derive(Debug)]
 pub(crate) struct Results {
@@ -57,6 +62,37 @@ pub(crate) fn read_steps(folder: &Path, rows: &[Row]) -> Result<Vec<(usize, Stri
     let has_all_rows = steps.iter().all(|(count, _)| *count <= rows.len());
     ensure!(has_all_rows, "{} lacks rows of finished steps", folder.join(rows::FILE).display());
     Ok(steps)
+}
+
+/// Removes what an earlier run wrote. The user chooses the folder, so anything else in it stays.
+pub(crate) fn remove_earlier(folder: &Path) -> Result<()> {
+    // In the root of the checkout, the folder `jepsen` has sources.
+    let is_checkout = folder.canonicalize()? == Path::new(".").canonicalize()?;
+    if is_checkout || !folder.join(rows::FILE).exists() {
+        return Ok(());
+    }
+
+    for entry in folder.read_dir().with_context(|| format!("reading {}", folder.display()))? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(is_result) {
+            process::remove(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a run writes a file or folder of this name. Most are named after their part.
+fn is_result(name: &str) -> bool {
+    let record = [rows::FILE, STEPS_FILE, environment::FILE, PASSED_FILE, SUMMARY_FILE];
+    let others = ["build-released.log", "gossip-sim", "gossip-client-sim"];
+    let stem = name.strip_suffix(".log").or(name.strip_suffix(".json"));
+    let is_named_after = |owner: &str| match stem {
+        Some(stem) => stem == owner || stem.starts_with(&format!("{owner}-")),
+        None => name == owner,
+    };
+
+    let mut owners = Part::ALL.into_iter().map(Part::name).chain([plan::CLIENT_SIMULATION]);
+    record.contains(&name) || others.contains(&name) || owners.any(is_named_after)
 }
 
 /// Creates the folder, and locks it until the file is closed. Two runs in one folder would overwrite each other's rows.

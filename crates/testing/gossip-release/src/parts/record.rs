@@ -40,7 +40,7 @@ struct Clock {
 }
 
 impl<'a> Record<'a> {
-    /// Writes nothing, so earlier results in the folder stay until the first [`Record::save`].
+    /// Writes nothing before the first [`Record::save`].
     pub(crate) fn create(settings: &'a Settings) -> Result<Self> {
         let mut facts = Facts::of_this_machine()?;
         facts.add(environment::MASTER_SEED, &settings.master_seed);
@@ -249,8 +249,8 @@ impl<'a> Record<'a> {
         let steps: String = self.steps.iter().map(|(count, name)| format!("{count}\t{name}\n")).collect();
         process::write(&out.join(STEPS_FILE), &steps)?;
         process::write(&out.join(environment::FILE), &self.facts.to_tsv())?;
-        process::write(&out.join("passed-folders.txt"), &self.passed_folders()?)?;
-        process::write(&out.join("summary.md"), &self.summary())
+        process::write(&out.join(results::PASSED_FILE), &self.passed_folders()?)?;
+        process::write(&out.join(results::SUMMARY_FILE), &self.summary())
     }
 }
 

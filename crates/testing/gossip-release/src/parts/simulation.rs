@@ -67,15 +67,24 @@ fn sweep_client(record: &mut Record<'_>) -> Result<()> {
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
 
     let note = if exit.status() == Validity::True { String::new() } else { format!("{exit}; see {LOG}") };
+    let log = record.settings.out.join(LOG);
     let row = Row {
+        checks: count_seeds(&log, &seed).map_or("-".into(), |seeds| format!("{seeds} seeds")),
         command: format!("make sim-client ARGS='{}'", options.join(" ")),
         folder: Some(record.settings.out.join(plan::CLIENT_SIMULATION)),
         seed,
         seconds: Some(started.elapsed().as_secs()),
         ..Row::new(Part::Simulation, plan::CLIENT_SIMULATION, Verdict::Test(exit.status()), note)
     };
-    record.add(with_failed_seed(row, &record.settings.out.join(LOG)))?;
+    record.add(with_failed_seed(row, &log))?;
     keep_after_failure(CLIENT_PROGRAM, exit, &record.settings.out)
+}
+
+/// Whatever its verdict, the client's sweep concludes with a line that contains `N seeds from FIRST`.
+fn count_seeds(log: &Path, first_seed: &str) -> Option<u64> {
+    let log = fs::read_to_string(log).ok()?;
+    let (before, _) = log.rsplit_once(&format!(" seeds from {first_seed}"))?;
+    before.split_whitespace().next_back()?.parse().ok()
 }
 
 /// If the log has a seed that did not pass, gives the row its finding, and the command that replays only that seed.

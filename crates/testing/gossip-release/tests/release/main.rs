@@ -14,6 +14,7 @@ mod jepsen_clusters;
 mod jepsen_stub;
 mod local;
 mod maelstrom;
+mod nightly;
 mod plan;
 mod programs;
 mod signoff;

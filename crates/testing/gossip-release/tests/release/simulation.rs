@@ -118,6 +118,21 @@ fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
 }
 
 #[test]
+fn the_summary_counts_the_seeds_of_the_client() {
+    let checkout = Checkout::new();
+    checkout.script("target/release/gossip-sim", "true");
+    for conclusion in [
+        "no violation in 37 seeds from $3",
+        "2 of 37 seeds from $3 did not pass",
+        "UNKNOWN 37 seeds from $3 had no event",
+    ] {
+        checkout.script("target/client-sim/release/gossip-client-sim", &format!("echo {conclusion}"));
+        checkout.expect(2, "tools/nightly simulation");
+        assert_line(&checkout.read("out/summary.md"), "| sim-client *| 37 seeds |*");
+    }
+}
+
+#[test]
 fn the_row_of_a_failed_sweep_replays_its_first_violation() {
     let checkout = Checkout::new();
     let findings = r"printf '%s\n  sim replay --seed %s\n' 'UNKNOWN slow' 4 'VIOLATION S1' 5 'VIOLATION S2' 6; exit 1";
