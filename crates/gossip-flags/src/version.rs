@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 #[doc(hidden)]
-pub use gossip_commit::checked_out;
+pub use gossip_git_hash::checked_out;
 
 /// The highest cluster level that this release supports. `gossip-worker` asserts that it equals `Level::NEWEST`.
 pub const LEVEL: u32 = 4;

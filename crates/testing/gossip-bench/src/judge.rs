@@ -10,9 +10,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use gossip_check::history::{Call, Op, OpType, calls, read_str, write};
 use gossip_check::judge::{Options, Validity, judge};
-use gossip_check::model::generate::{self, Shape};
-use gossip_check::model::{Register, RegisterInput, RegisterOutput};
 use gossip_check::search::Partitions;
+use gossip_check::synthetic::generate::{self, Shape};
+use gossip_check::synthetic::{Register, RegisterInput, RegisterOutput};
 use gossip_check::wgl::{Entry, Limits, Outcome, check};
 use serde_json::{Value, json};
 

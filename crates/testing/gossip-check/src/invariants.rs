@@ -1,4 +1,4 @@
-//! The checks that the [`service`](crate::service) model does not cover. Each check has its own file and counts its
+//! The checks that the [`model`](crate::model) does not cover. Each check has its own file and counts its
 //! comparisons. With no comparison its result is *unknown*.
 
 pub(crate) mod a1;

@@ -1,7 +1,7 @@
 //! Histories, models, checkers and reports. This crate shares no code with the system under test.
 //!
-//! [`history`] reads and writes histories in Jepsen's format. [`judge`] replays the log through a model of the
-//! [`service`]. If a history has no log indexes, [`search`] looks for a linearization using the same model.
+//! [`history`] reads and writes histories in Jepsen's format. [`judge`] replays the log through a [`model`] of the
+//! service. If a history has no log indexes, [`search`] looks for a linearization using the same model.
 //! [`guarantees`] lists what is checked, and [`faults`] defines the faults. [`report`] formats the verdict.
 //!
 //! ```
@@ -41,7 +41,7 @@ pub mod replay;
 pub mod report;
 pub mod rules;
 pub mod search;
-pub mod service;
+pub mod synthetic;
 pub mod table;
 pub mod wgl;
 

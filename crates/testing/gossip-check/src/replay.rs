@@ -1,7 +1,7 @@
 //! Checks a history whose responses include their log positions.
 //!
 //! The calls are sorted by log index. If that order is consistent with real time,
-//! and the [`service`](crate::service) model reproduces every response and rejection in one pass,
+//! and the [`model`](crate::model) reproduces every response and rejection in one pass,
 //! the order is a linearization. A passing verdict is therefore sound even if the service misreports its positions.
 //!
 //! If a response differs from the model's, unanswered calls may be the reason. The history then fails if `refutation`
@@ -26,7 +26,7 @@ use crate::facts::is_of_service;
 use crate::findings::Findings;
 use crate::guarantees::Invariant;
 use crate::history::{Call, HistoryError, Op, calls};
-use crate::service::{Id, Missing};
+use crate::model::{Id, Missing};
 
 /// Checks that responses have the required keys. The service always sends them, so a missing one indicates a bug in the
 /// recorder.

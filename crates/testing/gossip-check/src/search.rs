@@ -1,5 +1,5 @@
 //! Checks a history whose responses lack log positions. [`wgl`](crate::wgl) searches for an order that the
-//! [`service`](crate::service) model allows.
+//! [`model`](crate::model) allows.
 //!
 //! Searching a whole tenant would take too long. So the attempts of each request are merged into one operation, and
 //! each shard and each run's status is searched separately. If a search gives up, its result is unknown.

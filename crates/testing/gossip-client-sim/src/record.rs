@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use gossip_check::service::{Answer, Request};
+use gossip_check::model::{Answer, Request};
 use gossip_client::{Error, LeaseRef, LogPlace, Lost, ShardInfo};
 use gossip_core::coordination::OpId;
 use gossip_proto::errors::ErrorDetail;

@@ -1,9 +1,7 @@
 //! The command line of `gossip-verify`.
 
-mod catalog;
-mod disk;
-mod jepsen;
 mod jepsen_options;
+mod list;
 mod machine;
 mod many;
 pub mod options;
@@ -20,22 +18,20 @@ use gossip_check::judge::{Options, Validity, check_file};
 use gossip_check::report::{RunInfo, stderr, stdout, text};
 use tokio::sync::watch;
 
-use self::disk::DiskCommand;
 use self::many::{AllArgs, MutantArgs};
 use self::options::{RunArgs, Spec, quoted};
 use self::shrink::ShrinkArgs;
 use self::signals::stop_signal;
 use self::stored::ServeArgs;
+use crate::exit::refuse;
+pub use crate::exit::{BAD_ARGUMENTS, CRASH};
+use crate::jepsen::disk::{self, DiskCommand};
+use crate::jepsen::{self, catalog};
 use crate::load::scan;
 use crate::record::store::Unwritable;
 use crate::rng::Stream;
 use crate::run::progress::Progress;
 use crate::run::runner::{self, Outcome, Run};
-
-/// The exit code for bad arguments, the same as Jepsen's.
-pub const BAD_ARGUMENTS: u8 = 254;
-/// The exit code for a crash of the harness.
-pub const CRASH: u8 = 255;
 
 /// Clap wraps this text, so each line of an example must fit in 80 columns.
 const EXIT_CODES: &str = "Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments, 255 the harness crashed.
@@ -163,14 +159,14 @@ async fn run(cli: Cli) -> u8 {
         Command::Serve(args) => stored::serve(&args).await,
         Command::Mutants(args) => many::planted(&args).await,
         Command::Check { file, gossip_bound } => Ok(check(&file, gossip_bound)),
-        Command::Plan(args) => Ok(jepsen::plan(&args)),
+        Command::Plan(args) => Ok(args.spec().map_or_else(|line| refuse(&line), |spec| jepsen::plan(&spec))),
         Command::Judge { folder } => jepsen::judge(&folder),
         Command::Monitor { folder } => jepsen::monitor(&folder),
         Command::Quiet { file } => jepsen::check_quiet(&file),
         Command::Disk(command) => disk::run(command).map(print),
         Command::Plant { folder, scan, seed } => scan::plant(&folder, &scan, seed).map(print),
         Command::Scanned { results, scan, cluster } => scan::outcome(&cluster, &scan, &results).await.map(print),
-        Command::List => Ok(catalog::list()),
+        Command::List => Ok(list::run()),
         Command::Catalog => Ok(print(catalog::catalog())),
         Command::Contract { file } => Ok(catalog::contract(&file)),
     };
@@ -186,11 +182,6 @@ async fn run(cli: Cli) -> u8 {
 fn print(value: Value) -> u8 {
     stdout::line(value);
     0
-}
-
-fn refuse(line: &str) -> u8 {
-    stderr::line(format_args!("gossip-verify: {line}"));
-    BAD_ARGUMENTS
 }
 
 async fn test(args: &RunArgs, repeat: Option<u32>) -> anyhow::Result<u8> {

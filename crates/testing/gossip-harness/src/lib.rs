@@ -3,7 +3,9 @@
 
 pub mod cli;
 pub mod cluster;
+mod exit;
 mod faults;
+mod jepsen;
 mod load;
 mod record;
 pub mod rng;

@@ -34,20 +34,20 @@ fn dependencies(package: &str) -> BTreeSet<String> {
 
 #[test]
 fn a_crate_depends_only_on_the_crates_below_it() {
-    let server = "commit common core flags proto storage tls";
+    let server = "common core flags git-hash proto storage tls";
     for (package, expected) in [
         ("gossip-core", ""),
         // The checker shares no code with the service.
         ("gossip-check", "edn"),
         ("gossip-client", "proto tls"),
-        ("gossip-ctl", "client commit common flags proto tls"),
-        ("gossip-scan", "client commit flags proto tls"),
+        ("gossip-ctl", "client common flags git-hash proto tls"),
+        ("gossip-scan", "client flags git-hash proto tls"),
         // Editing a tool or the client does not recompile the server.
         ("gossip-server", server),
         // Only the Maelstrom node, which is a default feature, brings test crates into the programs' package.
         ("gossip-worker --no-default-features", &format!("{server} server client ctl")),
         ("gossip-worker", &format!("{server} server client ctl edn maelstrom")),
-        ("gossip-sim", "check client commit core edn flags proto scan storage tls"),
+        ("gossip-sim", "check client core edn flags git-hash proto scan storage tls"),
     ] {
         let all = dependencies(package);
         let ours: BTreeSet<&str> = all.iter().filter_map(|name| name.strip_prefix("gossip-")).collect();

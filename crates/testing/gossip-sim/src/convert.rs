@@ -1,6 +1,6 @@
 //! Converts the core's types to those of the history checker's model.
 
-use gossip_check::service::{self, Grant, LeaseId, Mutation, NewShard, Request, Root, RunView, Shard, Status, Write};
+use gossip_check::model::{self, Grant, LeaseId, Mutation, NewShard, Request, Root, RunView, Shard, Status, Write};
 use gossip_core::coordination::answer::{ChildShard, LeaseView};
 use gossip_core::coordination::{Answer, Command, Cursor, Item, Op, OpId, Range, ShardSpec, ShardView};
 
@@ -12,18 +12,18 @@ pub fn in_history(reason: &str) -> String {
 }
 
 /// Equals the op id's text, without the cost of formatting.
-fn op_id(OpId(number): OpId) -> service::Id {
+fn op_id(OpId(number): OpId) -> model::Id {
     let mut digits = [0; 32];
     hex::encode_to_slice(number.to_be_bytes(), &mut digits).expect("each byte has two digits");
     str::from_utf8(&digits).expect("hexadecimal digits are ASCII").into()
 }
 
-fn range(range: &Range) -> service::Range {
-    service::Range { start: range.start[..].into(), end: range.end[..].into() }
+fn range(range: &Range) -> model::Range {
+    model::Range { start: range.start[..].into(), end: range.end[..].into() }
 }
 
-fn cursor(cursor: &Cursor) -> service::Cursor {
-    service::Cursor { key: cursor.key[..].into(), token: cursor.token[..].into() }
+fn cursor(cursor: &Cursor) -> model::Cursor {
+    model::Cursor { key: cursor.key[..].into(), token: cursor.token[..].into() }
 }
 
 fn status(name: &str) -> Status {
@@ -34,8 +34,8 @@ fn root(spec: &ShardSpec) -> Root {
     Root { shard: spec.shard.as_str().into(), range: range(&spec.range), metadata: spec.metadata[..].into() }
 }
 
-fn item(item: &Item) -> service::Item {
-    service::Item { shard: item.shard().as_str().into(), bytes: item.0[..].into() }
+fn item(item: &Item) -> model::Item {
+    model::Item { shard: item.shard().as_str().into(), bytes: item.0[..].into() }
 }
 
 fn part(child: &ChildShard) -> NewShard {
@@ -72,7 +72,7 @@ pub fn request(command: &Command) -> Request {
         Op::SplitResidual { at, .. } => write(command, Write::SplitResidual { at: at[..].into() }),
         Op::ReportItem { reason, .. } => write(command, Write::ReportItem { reason: reason[..].into() }),
         Op::SetRunRetention { retention_ms } => Mutation::SetRunRetention { retention_ms: *retention_ms },
-        Op::SetQuotas(change) => Mutation::SetQuotas(service::QuotaChange {
+        Op::SetQuotas(change) => Mutation::SetQuotas(model::QuotaChange {
             is_for_tenant: change.is_for_tenant,
             cluster_bytes: change.cluster_bytes,
             bytes: change.bytes,
@@ -108,15 +108,15 @@ fn write(command: &Command, write: Write) -> Mutation {
 }
 
 /// Converts a response.
-pub fn answer(answer: &Answer) -> service::Answer {
+pub fn answer(answer: &Answer) -> model::Answer {
     match answer {
         Answer::Run(run) => {
             let counts = run.counts;
             let counts = [counts.active, counts.parked, counts.done, counts.split, counts.cancelled];
-            service::Answer::Run(RunView { status: status(run.status.name()), roots: run.roots, counts })
+            model::Answer::Run(RunView { status: status(run.status.name()), roots: run.roots, counts })
         }
-        Answer::RunDeleted => service::Answer::Deleted,
-        Answer::Granted(grant) => service::Answer::Granted(Grant {
+        Answer::RunDeleted => model::Answer::Deleted,
+        Answer::Granted(grant) => model::Answer::Granted(Grant {
             shard: grant.shard.as_str().into(),
             worker: grant.worker.as_str().into(),
             fence: grant.fence.0,
@@ -126,22 +126,22 @@ pub fn answer(answer: &Answer) -> service::Answer {
             cursor: grant.cursor.as_ref().map(cursor),
             metadata: grant.metadata[..].into(),
         }),
-        Answer::Renewed { granted, deadline } => service::Answer::Renewed { granted: granted.0, deadline: deadline.0 },
+        Answer::Renewed { granted, deadline } => model::Answer::Renewed { granted: granted.0, deadline: deadline.0 },
         Answer::Checkpointed { .. }
         | Answer::Released
         | Answer::Completed
         | Answer::Parked
         | Answer::Skipped
-        | Answer::Done => service::Answer::Done,
-        Answer::Unparked { fence } => service::Answer::Unparked { fence: fence.0 },
-        Answer::Replaced { children } => service::Answer::Replaced(children.iter().map(part).collect()),
-        Answer::Split { residual } => service::Answer::Split(part(residual)),
+        | Answer::Done => model::Answer::Done,
+        Answer::Unparked { fence } => model::Answer::Unparked { fence: fence.0 },
+        Answer::Replaced { children } => model::Answer::Replaced(children.iter().map(part).collect()),
+        Answer::Split { residual } => model::Answer::Split(part(residual)),
     }
 }
 
 /// Converts a shard's record.
 pub fn shard(view: &ShardView) -> Shard {
-    let lease = |lease: &LeaseView| service::Lease {
+    let lease = |lease: &LeaseView| model::Lease {
         worker: lease.worker.as_str().into(),
         granted: lease.granted.0,
         deadline: lease.deadline.0,

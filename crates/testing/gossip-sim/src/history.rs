@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::{Op as Line, OpType, Process, Value};
-use gossip_check::service;
+use gossip_check::model;
 use gossip_core::consensus::Decided;
 use gossip_core::coordination::{Answer, Command, RunId, RunStatus, ShardView};
 
@@ -153,7 +153,7 @@ pub fn completion(sent: Value, success: &Answer, believed: Nanos) -> Value {
 
 /// A shard's record as returned by reads.
 pub fn record(view: &ShardView) -> Value {
-    service::record(view.shard.as_str(), &shard(view))
+    model::record(view.shard.as_str(), &shard(view))
 }
 
 /// The `:value` of a completed read of a shard.

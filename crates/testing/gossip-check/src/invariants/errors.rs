@@ -11,9 +11,9 @@ use crate::faults::Effect;
 use crate::faults::spans::Span;
 use crate::findings::{Tally, Violation};
 use crate::history::{Call, Name, Value, name, seconds};
+use crate::model::Request;
 use crate::periods::{Periods, Stall, is_stalled};
 use crate::rules::Rule;
-use crate::service::Request;
 
 /// The errors that faults, elections and load can cause. They say nothing about runs and shards.
 const TRANSIENT: [&str; 13] = [

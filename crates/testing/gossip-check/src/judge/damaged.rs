@@ -8,8 +8,8 @@ use std::path::Path;
 use super::{Diagnostics, Options, Validity, Verdict, judge};
 use crate::facts::is_of_service;
 use crate::history::{self, Call, FileError, HistoryError, Map, Name, Op, OpType, Recording, name};
+use crate::model::Request;
 use crate::replay::check_answer_keys;
-use crate::service::Request;
 
 /// Checks as much of a recording as possible. If the verdict has an [`error`](Verdict::error), it shows nothing but
 /// violations.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use crate::history::{Call, HistoryError, Name, Op, Value, name};
-use crate::service::{Id, Missing, Mutation, Request};
+use crate::model::{Id, Missing, Mutation, Request};
 
 /// A duration that exceeds any lease, in milliseconds.
 const LONG: u64 = 100_000_000;

@@ -10,7 +10,7 @@ use super::events::{Event, natural};
 use super::unanswered::{RunLog, Unanswered};
 use crate::facts::{is_grant, is_lease_end, is_run_end, records};
 use crate::history::{Name, Value, name};
-use crate::service::{Id, Mutation, Shard, Write, read_cursor};
+use crate::model::{Id, Mutation, Shard, Write, read_cursor};
 
 /// The number of events that are searched for hints.
 const LOOKAHEAD: usize = 10_000;

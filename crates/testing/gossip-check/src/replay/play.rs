@@ -6,7 +6,7 @@ use super::events::{Event, Kind, natural};
 use crate::facts::is_grant;
 use crate::guarantees::Invariant::{S4, S8};
 use crate::history::{Call, Name, Value, name};
-use crate::service::{Checked, Id, Logged, Mismatch, Moment, Response, Run, Service, record, same, wrong};
+use crate::model::{Checked, Id, Logged, Mismatch, Moment, Response, Run, Service, record, same, wrong};
 
 /// Checks an event, and applies it if it is a mutation. A wrong response leaves the model unchanged.
 pub(super) fn play(service: &mut Service, event: &Event<'_>) -> Checked {

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use super::events::Position;
 use super::unanswered::Unanswered;
-use crate::service::{Id, Lease, Moment, Mutation, Shard, Status};
+use crate::model::{Id, Lease, Moment, Mutation, Shard, Status};
 
 /// The holder of a lease that any of the unanswered grants may have created.
 const UNKNOWN_WORKER: &str = "the worker of an unanswered grant";

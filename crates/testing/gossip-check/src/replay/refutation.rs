@@ -17,8 +17,8 @@ use crate::facts::is_run_end;
 use crate::findings::Broken;
 use crate::guarantees::Invariant::S3;
 use crate::history::Call;
+use crate::model::{Id, Mismatch, Mutation, Service};
 use crate::progress::Progress;
-use crate::service::{Id, Mismatch, Mutation, Service};
 
 #[derive(Default)]
 pub(super) struct Refutation {

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use super::events::{self, Event, Kind, request, run_of};
 use crate::facts::is_run_end;
 use crate::history::{Call, HistoryError, Name, Value};
-use crate::service::{ANSWER_BYTES, ANSWERS, Id, Logged, Moment, Mutation, Request};
+use crate::model::{ANSWER_BYTES, ANSWERS, Id, Logged, Moment, Mutation, Request};
 
 /// A log index that is never reached.
 const NEVER: u64 = u64::MAX;

@@ -12,8 +12,8 @@ use super::events::{Event, Kind};
 use super::hints::{Hints, SeenCheckpoints};
 use super::play::{check_record, listed, play};
 use super::unanswered::{RunLog, Unanswered};
+use crate::model::{Expected, Id, Logged, Mismatch, Moment, Mutation, Service};
 use crate::progress::Progress;
-use crate::service::{Expected, Id, Logged, Mismatch, Moment, Mutation, Service};
 
 /// The maximum number of calls that are tried together.
 const DEPTH: usize = 3;

@@ -8,7 +8,7 @@ use crate::facts::{Facts, finds_nothing, is_fresh, is_of_service, records};
 use crate::findings::{Broken, Findings};
 use crate::guarantees::Invariant::{S3, S4, S8};
 use crate::history::{Call, Name, Value};
-use crate::service::{Mutation, Range, Status, read_range};
+use crate::model::{Mutation, Range, Status, read_range};
 
 /// The successive maxima of a monotonic service-wide counter, each with the call that returned it.
 pub(super) struct Maxima<'a>(Vec<(u64, Call<'a>)>);

@@ -3,7 +3,7 @@
 
 use crate::facts::{is_grant, made};
 use crate::history::{Call, HistoryError, Value, name};
-use crate::service::{Bytes, Cursor, Id, Missing, Mutation, Range, Status, Write, read_bytes, read_cursor, read_range};
+use crate::model::{Bytes, Cursor, Id, Missing, Mutation, Range, Status, Write, read_bytes, read_cursor, read_range};
 
 /// The shard's fields in a response. An outer `None` means that the field was not recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -12,7 +12,7 @@ use crate::facts::{Facts, is_of_service, made, refusal};
 use crate::findings::{Broken, Findings};
 use crate::guarantees::Invariant::S5;
 use crate::history::{Call, HistoryError, Map, Name, name};
-use crate::service::{ANSWER_BYTES, ANSWERS, Mutation, Write};
+use crate::model::{ANSWER_BYTES, ANSWERS, Mutation, Write};
 
 /// A mutation that took effect, or may have.
 #[derive(Debug)]

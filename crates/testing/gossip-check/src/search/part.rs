@@ -4,7 +4,7 @@ use crate::facts::is_fresh;
 use crate::findings::{Broken, Findings};
 use crate::guarantees::Invariant::{L, S8};
 use crate::history::Call;
-use crate::service::Mismatch;
+use crate::model::Mismatch;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 
 /// A violation lists the last change before the wrong response,

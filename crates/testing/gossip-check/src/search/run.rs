@@ -9,7 +9,7 @@ use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
 use crate::guarantees::Invariant::{S3, S8};
 use crate::history::Call;
-use crate::service::{Mismatch, Mutation, Status};
+use crate::model::{Mismatch, Mutation, Status};
 use crate::wgl::Model;
 
 /// The statuses that a run may have at one moment. `None`: it does not exist.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::observed::Observed;
 use super::part::ExplainMismatch;
 use crate::guarantees::Invariant::{self, S1, S2, S3, S4, S7};
-use crate::service::{Id, LeaseId, Mismatch, Moment, Range, Refusal, Shard, Write, broken_by, record};
+use crate::model::{Id, LeaseId, Mismatch, Moment, Range, Refusal, Shard, Write, broken_by, record};
 use crate::wgl::Model;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -12,7 +12,7 @@ use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
 use crate::guarantees::Invariant::S2;
 use crate::history::{Name, OPEN_END, Value};
-use crate::service::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range};
+use crate::model::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range};
 use crate::wgl::Entry;
 
 type ShardPart<'a> = Partition<'a, ShardModel>;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::{self, Op as Line, OpType, Process, Value};
-use gossip_check::service::Request;
+use gossip_check::model::Request;
 use gossip_core::coordination::{Answer, Command, Op, OpId};
 use gossip_harness::workload::values;
 use gossip_sim::convert;

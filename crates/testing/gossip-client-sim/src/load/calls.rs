@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use gossip_check::service::{LeaseId, Mutation, Request, Write};
+use gossip_check::model::{LeaseId, Mutation, Request, Write};
 use gossip_client::{Client, Error, LeaseGuard, LeaseRef, Lost, OpId, with_place};
 use gossip_core::ids;
 use gossip_harness::schedule::ClientFault;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use gossip_check::service::{Mutation, Root, Write};
+use gossip_check::model::{Mutation, Root, Write};
 use gossip_client::{Client, Cursor, Finish, Grant, LeaseGuard, LeaseOptions, Options, ShardSpec};
 use gossip_harness::schedule::Action;
 use gossip_harness::workload::answers::{cursor, range};

@@ -13,7 +13,8 @@ use gossip_check::report::{stdout, url_path};
 use maud::{Markup, html};
 
 use super::signals::stop_signal;
-use super::{jepsen, print_outcome, refuse};
+use super::{print_outcome, refuse};
+use crate::jepsen;
 use crate::run::runner;
 
 /// The options of `serve`.

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, Hasher};
 use std::rc::Rc;
 
 use foldhash::quality::FixedState;
-use gossip_check::service::Quotas;
+use gossip_check::model::Quotas;
 use gossip_core::consensus::{Encoder, RestoreError, StateMachine};
 use gossip_core::coordination::{
     Answer, Command, Fence, LeaseRef, OpId, Rejection, RunId, ShardId, Stamp, State, TenantId, TenantQuery, View,

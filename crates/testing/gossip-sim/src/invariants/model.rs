@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_check::service::{self, Expected, Id, Logged, Moment, Quotas, Response, Service};
+use gossip_check::model::{self, Expected, Id, Logged, Moment, Quotas, Response, Service};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::OP_LOG_PER_SHARD;
 use gossip_core::coordination::{Answer, Command, Op, OpId, Query, Rejection, RunId, Stamp, State, TenantQuery, View};
@@ -108,13 +108,13 @@ impl Model {
         leases.iter().any(|held| {
             let ([tenant, run, name], fence) = held;
             let shard = self.service.run(tenant, run).and_then(|run| run.shards.get(name));
-            let has_expired = |shard: &service::Shard| shard.lease.is_some() && shard.live(self.moment()).is_none();
+            let has_expired = |shard: &model::Shard| shard.lease.is_some() && shard.live(self.moment()).is_none();
             self.taken_over.contains(held) || shard.is_some_and(|shard| shard.fence == *fence && has_expired(shard))
         })
     }
 
     /// Whether this request for a lease would take effect as the next entry, at the lease clock `now`.
-    pub fn would_grant(&self, request: &service::Request, now: u64) -> bool {
+    pub fn would_grant(&self, request: &model::Request, now: u64) -> bool {
         let logged =
             Logged { index: 0, at: moment(now), request, claimed: None, rotates_claims: Some(self.level >= 1) };
         matches!(self.service.expected(&logged), Expected::New)

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use gossip_check::guarantees::Invariant;
-use gossip_check::service::{self, Kind, Mismatch, Moment, Service};
+use gossip_check::model::{self, Kind, Mismatch, Moment, Service};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::{Amounts, PoolMember, PoolView, ShardView};
 use gossip_core::coordination::limits::MAX_PAGE;
@@ -58,7 +58,7 @@ pub(super) fn compare_quotas(service: &Service, state: &State) -> Checked {
         let runs = || service.runs().filter(|([of, _], _)| ***of == *name).map(|(_, run)| run);
         let shards = runs().map(|run| run.shards.len() as u64).sum();
         let expected = [
-            amounts(Some(runs().map(service::Run::bytes).sum()), shards, runs().count() as u64),
+            amounts(Some(runs().map(model::Run::bytes).sum()), shards, runs().count() as u64),
             amounts(quotas.bytes(name), quotas.shards(name), quotas.runs(name)),
         ];
         equal([*used, *quota], expected, || format!("the use and the quotas of {name}"))
@@ -66,7 +66,7 @@ pub(super) fn compare_quotas(service: &Service, state: &State) -> Checked {
 }
 
 /// Compares a run and all of its shards.
-pub(super) fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Checked {
+pub(super) fn compare(tenant: &str, name: &str, run: &model::Run, state: &State) -> Checked {
     let named = |what: &str| Violation::new(Rule::State, format!("run {name}: {what}"));
     let tenant = TenantId::parse("tenant", tenant).map_err(|e| named(&e.to_string()))?;
     let run_id = RunId::parse("run", name).map_err(|e| named(&e.to_string()))?;
@@ -96,7 +96,7 @@ pub(super) fn compare(tenant: &str, name: &str, run: &service::Run, state: &Stat
 }
 
 /// Compares the fields of a run that histories do not record.
-pub(super) fn compare_load(tenant: TenantId, name: RunId, run: &service::Run, state: &State) -> Checked {
+pub(super) fn compare_load(tenant: TenantId, name: RunId, run: &model::Run, state: &State) -> Checked {
     // The history checker verifies that an existing run can be read.
     let Ok(View::Run(summary)) = state.read(&TenantQuery { tenant: tenant.clone(), query: Query::Run { run: name } })
     else {
@@ -114,7 +114,7 @@ pub(super) fn compare_load(tenant: TenantId, name: RunId, run: &service::Run, st
 }
 
 /// Compares a pool's counts and members, and each holder's items that are being removed.
-fn compare_pool(tenant: &TenantId, name: &RunId, run: &service::Run, state: &State) -> Checked {
+fn compare_pool(tenant: &TenantId, name: &RunId, run: &model::Run, state: &State) -> Checked {
     let read = |worker: Option<&str>| -> Result<PoolView, Violation> {
         let worker = worker.and_then(|worker| WorkerId::parse("worker", worker).ok());
         match state.read(&TenantQuery { tenant: tenant.clone(), query: Query::Pool { run: name.clone(), worker } }) {
@@ -132,7 +132,7 @@ fn compare_pool(tenant: &TenantId, name: &RunId, run: &service::Run, state: &Sta
     let expected = run.members.iter().map(|of| (&*of.worker, of.capacity, held_by(&of.worker).len() as u64));
     equal(actual.collect::<Vec<_>>(), expected.collect(), || format!("the members of {name}"))?;
     leases().try_for_each(|(_, worker)| {
-        let mut actual: Vec<service::Id> =
+        let mut actual: Vec<model::Id> =
             read(Some(worker))?.removing.iter().map(|shard| shard.as_str().into()).collect();
         actual.sort();
         let expected = held_by(worker).into_iter().filter(|shard| run.removing.contains(*shard)).cloned().collect();
@@ -141,7 +141,7 @@ fn compare_pool(tenant: &TenantId, name: &RunId, run: &service::Run, state: &Sta
 }
 
 /// Compares one shard of a run.
-pub(super) fn agree(run: &service::Run, view: &ShardView) -> Checked {
+pub(super) fn agree(run: &model::Run, view: &ShardView) -> Checked {
     let name = view.shard.as_str();
     let Some(expected) = run.shards.get(name) else {
         return Err(Violation::new(Rule::State, format!("{view:?} was never created, or must have been deleted")));
@@ -151,6 +151,6 @@ pub(super) fn agree(run: &service::Run, view: &ShardView) -> Checked {
         let reason = run.reasons.get(name).map_or("", |reason| reason);
         return ensure(view.reason == reason, Rule::State, || format!("the reason of {view:?} must be {reason:?}"));
     }
-    service::same(&service::record(name, expected), &service::record(name, &seen)).map_err(|why| broken(why, name))?;
+    model::same(&model::record(name, expected), &model::record(name, &seen)).map_err(|why| broken(why, name))?;
     Err(Violation::new(Rule::State, format!("{name} should be {expected:?}, but is {seen:?}")))
 }

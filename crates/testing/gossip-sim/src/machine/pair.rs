@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use gossip_check::service;
+use gossip_check::model;
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::{Answer, Command, Op, Query, Rejection, Stamp, State, TenantId, TenantQuery, View};
@@ -46,7 +46,7 @@ pub(super) struct Pair<'a> {
 impl<'a> Pair<'a> {
     pub(super) fn new(plan: &Plan, has_only_plain_runs: bool, report: &'a mut Report) -> Self {
         let is_thorough = plan.is_thorough || plan.seed.is_multiple_of(32);
-        let quotas = service::Quotas { runs: QUOTAS.runs_per_tenant as usize, shards: QUOTAS.shards_per_tenant };
+        let quotas = model::Quotas { runs: QUOTAS.runs_per_tenant as usize, shards: QUOTAS.shards_per_tenant };
         Pair {
             state: State::new(QUOTAS, plan.planted),
             model: Model::new(quotas),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_check::service;
+use gossip_check::model;
 use gossip_core::consensus::{Status, Token};
 use gossip_core::coordination::{Command, Op, Rejection};
 use gossip_core::time::Time;
@@ -34,7 +34,7 @@ pub(super) struct Waits {
 #[derive(Debug)]
 struct Wait {
     place: usize,
-    request: service::Request,
+    request: model::Request,
     /// The stated end, on the node's clock.
     until: Time,
     /// When the request last could not have been granted.

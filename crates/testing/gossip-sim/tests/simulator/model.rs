@@ -1,6 +1,6 @@
 //! The model accepts each response of the real state machine, and fails if any wrong rejection is substituted for it.
 
-use gossip_check::service::Quotas as Allowed;
+use gossip_check::model::Quotas as Allowed;
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::*;

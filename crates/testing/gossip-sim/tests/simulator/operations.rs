@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use gossip_check::history::Value;
+use gossip_check::model::Request;
 use gossip_check::operations::Effect;
-use gossip_check::service::Request;
 use gossip_core::coordination::Op;
 use gossip_core::mutants::Planted;
 use gossip_sim::faults::options::Level;
@@ -13,7 +13,7 @@ use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
 
 const HISTORY_FORMAT: &str = include_str!("../../../../../histories/README.md");
-const MODELS: &str = "gossip-check/src/service/ or gossip-sim/src/machine/details.rs";
+const MODELS: &str = "gossip-check/src/model/ or gossip-sim/src/machine/details.rs";
 
 #[test]
 fn the_checker_knows_every_operation() {
@@ -23,7 +23,7 @@ fn the_checker_knows_every_operation() {
             continue;
         }
         // The parser reports the missing keys only of a mutation that it knows.
-        assert!(Request::read(name, &Value::Nil).is_err(), "parse {name} in gossip-check/src/service/encoding.rs");
+        assert!(Request::read(name, &Value::Nil).is_err(), "parse {name} in gossip-check/src/model/encoding.rs");
         assert!(HISTORY_FORMAT.contains(&format!("`:{name}`")), "describe :{name} in histories/README.md");
     }
 }

@@ -1,6 +1,6 @@
 //! The state machine and the checker's model agree at the limits that are too large for random histories.
 
-use gossip_check::service;
+use gossip_check::model;
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::*;
@@ -14,7 +14,7 @@ use crate::model::worker;
 #[ignore = "slow"]
 fn the_model_agrees_at_the_limits_on_members_items_tenants_and_op_ids() {
     let mut state = State::new(Quotas::default(), Planted::NONE);
-    let mut model = Model::new(service::Quotas { runs: 10_000, shards: 1_000_000 });
+    let mut model = Model::new(model::Quotas { runs: 10_000, shards: 1_000_000 });
     state.set_level(Level::NEWEST);
     model.set_level(Level::NEWEST.0);
     let mut index = 0;

@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
+use crate::model::{Id, Mutation, Service};
 use crate::replay::possible::{LostGrants, Possible};
 use crate::replay::unanswered::{RunLog, Unanswered};
-use crate::service::{Id, Mutation, Service};
 
 #[derive(Default)]
 pub(super) struct Doubts<'a> {

@@ -3,13 +3,13 @@
 use super::doubts::Doubts;
 use crate::facts::{is_grant, made};
 use crate::history::{Value, name};
+use crate::model::{
+    Checked, Expected, Id, Mismatch, Moment, Mutation, Run, Service, Shard, read_bytes, read_cursor, read_range,
+};
 use crate::replay::events::{Event, Kind, Position, natural};
 use crate::replay::play::{check_names, check_record, listed, mutate, play};
 use crate::replay::possible::{Possible, State, TooUncertain};
 use crate::replay::unanswered::Unanswered;
-use crate::service::{
-    Checked, Expected, Id, Mismatch, Moment, Mutation, Run, Service, Shard, read_bytes, read_cursor, read_range,
-};
 
 /// The rejections of a grant while the run is at its limit.
 const AT_LIMIT: [&str; 2] = ["lease-held", "no-shard-free"];

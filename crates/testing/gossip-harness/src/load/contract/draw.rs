@@ -1,7 +1,7 @@
 //! Draws the next mutation from the model's state. Most requests suit their run's status,
 //! so that runs go through their whole life. The others are any request at all.
 
-use gossip_check::service::{
+use gossip_check::model::{
     Bytes, Id, Item, Kind, LeaseId, Mutation, QuotaChange, Range, Request, Root, Run, Shard, Status, Write,
 };
 

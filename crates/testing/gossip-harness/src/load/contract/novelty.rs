@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use gossip_check::service::{Expected, Logged, Mutation as M, Request};
+use gossip_check::model::{Expected, Logged, Mutation as M, Request};
 
 use super::tenant::{Tenant, malformed};
 use crate::rng::Stream;

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use gossip_check::guarantees::Invariant::S8;
-use gossip_check::service::{Kind, Refusal, Run, Status};
+use gossip_check::model::{Kind, Refusal, Run, Status};
 use gossip_proto::v1;
 use prost::Message;
 use tokio::time::timeout;

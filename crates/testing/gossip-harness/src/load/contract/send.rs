@@ -1,6 +1,6 @@
 //! Sends one of the model's requests to the leader, and converts the response to the model's types.
 
-use gossip_check::service::{self, Answer, Item, LeaseId, Mutation, NewShard, Request, RunView, Status, Write};
+use gossip_check::model::{self, Answer, Item, LeaseId, Mutation, NewShard, Request, RunView, Status, Write};
 use gossip_proto::v1;
 use gossip_proto::v1::pipeline_request::Call;
 use gossip_proto::v1::pipeline_response::Answer as Piped;
@@ -73,7 +73,7 @@ pub(super) async fn send(wire: &mut Wire, request: &Request, pipelined: bool) ->
             on_run!("RunService/CreateRun", CreateRunRequest { metadata: metadata.to_vec() })
         }
         Mutation::Register { shards, start } => {
-            let spec = |root: &service::Root| v1::ShardSpec {
+            let spec = |root: &model::Root| v1::ShardSpec {
                 shard: root.shard.to_string(),
                 range: Some(wire_range(&root.range)),
                 metadata: root.metadata.to_vec(),
@@ -193,9 +193,9 @@ fn narrow(number: Option<u64>) -> Option<u32> {
     number.map(|number| number.try_into().unwrap_or(u32::MAX))
 }
 
-fn range(range: Option<v1::Range>) -> service::Range {
+fn range(range: Option<v1::Range>) -> model::Range {
     let v1::Range { start, end } = range.unwrap_or_default();
-    service::Range { start: start.into(), end: end.into() }
+    model::Range { start: start.into(), end: end.into() }
 }
 
 fn child(child: v1::ChildShard) -> NewShard {
@@ -214,14 +214,14 @@ fn granted(grant: v1::GrantResponse, worker: &str) -> Outcome<Answer> {
     if lease.worker != worker {
         return Err(Failed::wrong(format!("the lease was granted to {}", lease.worker)));
     }
-    Ok(Answer::Granted(service::Grant {
+    Ok(Answer::Granted(model::Grant {
         shard: lease.shard.into(),
         worker: lease.worker.into(),
         fence: lease.fence,
         granted: grant.granted_ms,
         deadline: grant.deadline_ms,
         range: range(grant.range),
-        cursor: grant.cursor.map(|cursor| service::Cursor { key: cursor.key.into(), token: cursor.token.into() }),
+        cursor: grant.cursor.map(|cursor| model::Cursor { key: cursor.key.into(), token: cursor.token.into() }),
         metadata: grant.metadata.into(),
     }))
 }

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use gossip_check::history::Value;
-use gossip_check::service::{Answer, Id, Logged, Moment, Mutation, Refusal, Request, Response, Run, Service};
+use gossip_check::model::{Answer, Id, Logged, Moment, Mutation, Refusal, Request, Response, Run, Service};
 use gossip_proto::errors::ErrorDetail;
 use tokio::time::{Instant, sleep_until};
 

@@ -1,6 +1,6 @@
 //! Draws single values: mostly ordinary ones, and sometimes one at, just below or just above a boundary.
 
-use gossip_check::service::{Bytes, Cursor, Id, Item, Range, Root, Run, Shard};
+use gossip_check::model::{Bytes, Cursor, Id, Item, Range, Root, Run, Shard};
 use siphasher::sip128::SipHasher13;
 
 use crate::rng::Stream;

@@ -1,7 +1,7 @@
 //! The messages that reads must return, built from the model.
 //! Fields that the model cannot predict are copied from the actual response.
 
-use gossip_check::service::{Cursor, Kind, Moment, Range, Run, Shard, Status};
+use gossip_check::model::{Cursor, Kind, Moment, Range, Run, Shard, Status};
 use gossip_proto::v1;
 
 pub(super) fn wire_range(range: &Range) -> v1::Range {

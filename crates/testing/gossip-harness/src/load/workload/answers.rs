@@ -1,15 +1,15 @@
 //! Converts the client's responses to the checker's types.
 
-use gossip_check::service::{self, Answer, NewShard, RunView, Status};
+use gossip_check::model::{self, Answer, NewShard, RunView, Status};
 use gossip_client::clock::Moment;
 use gossip_client::{Child, Cursor, Grant, Range, Renewal, RunInfo};
 
-pub fn range(range: &Range) -> service::Range {
-    service::Range { start: range.start[..].into(), end: range.end[..].into() }
+pub fn range(range: &Range) -> model::Range {
+    model::Range { start: range.start[..].into(), end: range.end[..].into() }
 }
 
-pub fn cursor(cursor: &Cursor) -> service::Cursor {
-    service::Cursor { key: cursor.key[..].into(), token: cursor.token[..].into() }
+pub fn cursor(cursor: &Cursor) -> model::Cursor {
+    model::Cursor { key: cursor.key[..].into(), token: cursor.token[..].into() }
 }
 
 pub(super) fn status(name: &str) -> Status {
@@ -46,7 +46,7 @@ impl Answered for u64 {
 
 impl Answered for Grant {
     fn answer(&self) -> Answer {
-        Answer::Granted(service::Grant {
+        Answer::Granted(model::Grant {
             shard: self.lease.shard[..].into(),
             worker: self.lease.worker[..].into(),
             fence: self.lease.fence,

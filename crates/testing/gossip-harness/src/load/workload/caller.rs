@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_check::history::Value;
-use gossip_check::service::Request;
+use gossip_check::model::Request;
 use gossip_client::{Client, Error, LogPlace, OpId, Options, Tls, with_place};
 
 use super::answers::Answered;
@@ -307,7 +307,7 @@ mod tests {
     use std::sync::Mutex;
 
     use gossip_check::history::OpType;
-    use gossip_check::service::Mutation;
+    use gossip_check::model::Mutation;
     use tokio::net::TcpListener;
 
     use super::*;

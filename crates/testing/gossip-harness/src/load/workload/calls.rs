@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_check::service::{Id, LeaseId, Mutation, Request, Root, Write};
+use gossip_check::model::{Id, LeaseId, Mutation, Request, Root, Write};
 use gossip_client::clock::Moment;
 use gossip_client::{Child, Client, Cursor, Grant, LeaseRef, OpId, ShardSpec, with_place};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_check::history::Value;
-use gossip_check::service::{self, Lease, Shard};
+use gossip_check::model::{self, Lease, Shard};
 use gossip_client::{LeaseRef, LogPlace, Member, ShardInfo};
 
 use super::answers::{Answered, cursor, range, status};
@@ -56,7 +56,7 @@ pub fn record(info: &ShardInfo) -> Value {
         // Histories do not record this field.
         skipped: false,
     };
-    service::record(&info.shard, &shard)
+    model::record(&info.shard, &shard)
 }
 
 /// The gossip keys whose values stop changing when writes stop. Load metrics never stop changing.

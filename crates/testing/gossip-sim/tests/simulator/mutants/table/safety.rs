@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use gossip_check::service;
+use gossip_check::model;
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::{Command, Op, OpId, RunId, Stamp, State, TenantId};
@@ -112,7 +112,7 @@ struct Replica {
 
 /// Two replicas create one run in each of their log entries.
 fn compare(replicas: [Replica; 2]) -> Option<Violation> {
-    let ledger = Rc::new(RefCell::new(Ledger::new(service::Quotas { runs: 9, shards: 9 }, false)));
+    let ledger = Rc::new(RefCell::new(Ledger::new(model::Quotas { runs: 9, shards: 9 }, false)));
 
     for Replica { indexes, stamp, run_quota } in replicas {
         let state = State::new(Quotas { runs_per_tenant: run_quota, shards_per_tenant: 9 }, Planted::NONE);

@@ -1,41 +1,16 @@
-//! The commands that describe this build: `list` for people, and `catalog` and `contract` for the Jepsen suite.
+//! The commands that describe this build to the Jepsen suite: `catalog` and `contract`.
 
 use std::path::Path;
 
 use gossip_check::faults::{Effect, Fault};
 use gossip_check::history::Value;
-use gossip_check::report::{stderr, stdout};
 
-use super::refuse;
+use crate::exit::refuse;
 use crate::faults::schedule::Nemesis;
 use crate::load::workload::Kind;
 
-/// Prints the names to standard output, where scripts read them.
-/// The description below each name goes to standard error.
-pub(super) fn list() -> u8 {
-    stdout::line("workloads (default nemesis):");
-    for &kind in Kind::ALL {
-        stdout::line(format_args!("  {:24} ({})", kind.name(), kind.default_nemesis().name()));
-        stderr::line(format_args!("      {}", kind.description()));
-    }
-    stdout::line("nemeses:");
-    for (_, row) in Nemesis::built_in() {
-        if row.needs_old_bin {
-            // Indented, because `test-all` does not include this nemesis.
-            stdout::line(format_args!("    {} (with --old-bin)", row.name));
-        } else if row.needs_jepsen {
-            stdout::line(format_args!("    {} (only in Jepsen)", row.name));
-        } else {
-            stdout::line(format_args!("  {}", row.name));
-        }
-        let short = row.short.map(|short| format!(" Short name: {short}.")).unwrap_or_default();
-        stderr::line(format_args!("      {}{short}", row.description));
-    }
-    0
-}
-
 /// The nemeses, the faults that a schedule can contain, and the workloads.
-pub(super) fn catalog() -> Value {
+pub(crate) fn catalog() -> Value {
     let nemeses = Nemesis::built_in().map(|(_, row)| {
         Value::map([("name", row.name), ("description", row.description)])
             .with("short", row.short)
@@ -64,7 +39,7 @@ fn keywords(names: impl IntoIterator<Item = &'static str>) -> Value {
 }
 
 /// Writes the protobuf `FileDescriptorSet` of the service, with its imports.
-pub(super) fn contract(file: &Path) -> u8 {
+pub(crate) fn contract(file: &Path) -> u8 {
     match std::fs::write(file, gossip_proto::FILE_DESCRIPTOR_SET) {
         Ok(()) => 0,
         Err(error) => refuse(&format!("writing {}: {error}", file.display())),

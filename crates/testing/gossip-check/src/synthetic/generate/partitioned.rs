@@ -7,7 +7,7 @@
 use super::{ModelService, Rng, invocation, key, shard_name};
 use crate::faults::Fault;
 use crate::history::{Op, OpType, Process, Value, number};
-use crate::service::{Answer, Cursor, Grant, LeaseId, Mutation, Range, Root, Write};
+use crate::model::{Answer, Cursor, Grant, LeaseId, Mutation, Range, Root, Write};
 
 const WORKERS: usize = 10;
 const ROOTS: usize = 12;

@@ -50,7 +50,7 @@ pub enum DiskCommand {
 }
 
 /// Runs the command and returns its result as EDN.
-pub(super) fn run(command: DiskCommand) -> Result<Value> {
+pub(crate) fn run(command: DiskCommand) -> Result<Value> {
     Ok(match command {
         DiskCommand::Create { root, mutant } => {
             let environment = Disk::create(&root)?.environment(mutant.as_deref());

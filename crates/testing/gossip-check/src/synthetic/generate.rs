@@ -11,7 +11,7 @@ use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
 use super::{RegisterInput, RegisterOutput};
 use crate::history::{Op, OpType, Process, Value, number};
-use crate::service::{
+use crate::model::{
     Answer, Bytes, Cursor, Expected, Id, LeaseId, Logged, Moment, Mutation, Range, Request, Root, Service, Write,
     record,
 };

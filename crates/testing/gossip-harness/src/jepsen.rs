@@ -1,5 +1,7 @@
-//! Commands for the Jepsen tier: `plan` before a run, and `judge` after it.
+//! The commands that the Jepsen tier calls, such as `plan` before a run, and `judge` after it.
 
+pub(crate) mod catalog;
+pub(crate) mod disk;
 #[cfg(test)]
 mod tests;
 
@@ -17,26 +19,26 @@ use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 use serde::de::DeserializeOwned;
 
-use super::options::{self, RunArgs, Spec};
-use super::refuse;
 use crate::cluster::{Tuning, logs};
+use crate::exit::refuse;
 use crate::load::scan;
 use crate::load::side_load::large_writes;
 use crate::record::result::{self, Check, RunResult};
 use crate::record::store::Folder;
 use crate::run::mutants::{self, CLOJURE, ELLE, KNOSSOS};
+use crate::run::names;
 use crate::run::node_load::NodeLoad;
 use crate::run::quiet::{self, Samples};
 use crate::run::runner::Run;
+use crate::run::spec::Spec;
 use crate::run::starvation::{self, Measured, Monitor};
 use crate::run::verdict::{Conditions, Criteria, Steps};
 
 /// Prints a run's plan as one EDN map: the fault schedule and the settings that the Jepsen tier needs.
-pub(super) fn plan(args: &RunArgs) -> u8 {
-    let spec = match args.spec().and_then(|spec| spec.probe_mutant().and(spec.probe_settings()).map(|()| spec)) {
-        Ok(spec) => spec,
-        Err(line) => return refuse(&line),
-    };
+pub(crate) fn plan(spec: &Spec) -> u8 {
+    if let Err(line) = spec.probe_mutant().and(spec.probe_settings()) {
+        return refuse(&line);
+    }
     if let Some(mutant) = spec.mutant.as_ref().filter(|mutant| !mutants::can_plant_in_jepsen(mutant)) {
         return refuse(&format!("--mutant {mutant}: only `gossip-verify test` can plant this bug"));
     }
@@ -66,7 +68,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         format!(":large-writes {large_writes:?}"),
         format!(":quiet-phase {}", or_nil((spec.time_limit >= quiet::MIN_TIME_LIMIT_S).then_some(quiet_phase))),
         format!(":tuning {}", or_nil(is_tuned.then(|| tuning_edn(&spec.tuning())))),
-        format!(":node-settings {}", or_nil(settings_edn(&spec))),
+        format!(":node-settings {}", or_nil(settings_edn(spec))),
         format!(":fault-points? {}", run.schedule().arms_points()),
         format!(":harness-mutant? {}", spec.mutant != spec.compiled_mutant().cloned()),
         format!(":scanner-mutant? {}", spec.mutant.as_deref().is_some_and(scan::is_of_scanner)),
@@ -102,7 +104,7 @@ fn settings_edn(spec: &Spec) -> Option<String> {
 }
 
 /// Measures CPU starvation until standard input ends, and stores the result in a run's folder.
-pub(super) fn monitor(folder: &Path) -> Result<u8> {
+pub(crate) fn monitor(folder: &Path) -> Result<u8> {
     let monitor = Monitor::start(None);
     std::io::stdin().read_to_end(&mut Vec::new()).context("reading standard input")?;
     let Measured { periods, delays, node_load } = monitor.finish();
@@ -124,7 +126,7 @@ fn measured<T: Default + DeserializeOwned>(folder: &Folder, file: &str) -> Resul
 }
 
 /// Prints the verdict on `{:clients 9, :nodes [{:node "n1", :before "...", :after "..."}]}`, and returns its exit code.
-pub(super) fn check_quiet(file: &Path) -> Result<u8> {
+pub(crate) fn check_quiet(file: &Path) -> Result<u8> {
     fn samples(node: &Value) -> Option<Samples<'_>> {
         let text = |key| node.get(key)?.as_str();
         Some(Samples { node: text("node")?, before: text("before")?, after: text("after")? })
@@ -148,7 +150,7 @@ fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
 }
 
 /// The file that contains a run's options and the other checkers' findings.
-pub(super) const NOTE: &str = "run.edn";
+pub(crate) const NOTE: &str = "run.edn";
 
 const ELLE_TIMEOUT: &str = "checkpoint lists show cycle-search-timeout";
 /// What the messages of Knossos's violations have in common.
@@ -299,7 +301,7 @@ impl RunMetadata {
 ///
 /// A run that crashed has `:crash` in its run.edn, and may have no history.
 /// Its verdict is a failure if there is evidence of a bug in the service, and unknown otherwise.
-pub(super) fn judge(path: &Path) -> Result<u8> {
+pub(crate) fn judge(path: &Path) -> Result<u8> {
     let metadata = RunMetadata::read(path)?;
     let folder = Folder::open(path)?;
     let workload = metadata.text("workload")?;
@@ -340,8 +342,8 @@ fn decide(
     let criteria_of = metadata.optional_text("criteria")?;
     let planned_as = metadata.optional_text("planned-as")?;
     let criteria = Criteria {
-        workload: options::workload(criteria_of.as_deref().unwrap_or(workload)).map_err(anyhow::Error::msg)?,
-        nemesis: options::nemeses(planned_as.as_deref().unwrap_or(nemesis)).map_err(anyhow::Error::msg)?,
+        workload: names::workload(criteria_of.as_deref().unwrap_or(workload)).map_err(anyhow::Error::msg)?,
+        nemesis: names::nemeses(planned_as.as_deref().unwrap_or(nemesis)).map_err(anyhow::Error::msg)?,
         nodes: &nodes,
         conditions: &metadata.conditions(folder)?,
         zero_ms: metadata.zero_ms(),
