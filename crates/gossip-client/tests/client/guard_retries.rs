@@ -115,3 +115,21 @@ async fn a_worker_continues_after_an_outage_that_hides_the_end_of_its_shard() {
     let (worked, ()) = tokio::join!(client.work_with("r", "w", options(), async |_| Ok(())), outage);
     assert_eq!(worked.unwrap().left, 1);
 }
+
+#[tokio::test]
+async fn the_probe_of_a_silent_node_is_not_retried_like_the_call_that_started_it() {
+    let silent = Node::start(vec![Reply::Good]).await;
+    let other = Node::start(vec![]).await;
+    silent.then(Reply::Never);
+    other.then(refuse("NOT_LEADER"));
+    let client = Client::lazy(vec![silent.address.clone(), other.address.clone()], Options::default()).unwrap();
+    drop(LeaseGuard::acquire(&client, "r", "s", "w", options()).await.unwrap());
+    silent.asked("status").await;
+
+    // After the release, any probe that is under way ends with its timeout.
+    other.then(Reply::Good);
+    sleep(Duration::from_secs(3)).await;
+    let requests = silent.seen().len();
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(silent.seen().len(), requests);
+}
