@@ -62,11 +62,11 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> S
     let mut page = head(run, verdict, ops);
     let _ = writeln!(page, "<h2>Linearizability</h2>\n<pre>{}\n</pre>", escape(&summary.headline.join("\n")));
     page.push_str(&checks(&summary));
+    page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));
     page.push_str(&anomalies(&summary, verdict, ops, logs));
     page.push_str(&checkers(&summary.checkers));
     page.extend(verdict.titled_doubts().map(|(title, lines)| list(title, &lines)));
     page.extend(run.folder.iter().map(|folder| files::links(folder.as_ref())));
-    page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));
     page.push_str(&availability(&verdict.availability));
     page.push_str(&list("Notes", &verdict.diagnostics.notes));
     page.push_str(&list("Measured", &verdict.diagnostics.measurements));
