@@ -191,6 +191,12 @@ async fn followers_reach_each_other_after_all_nodes_have_moved() {
     for (index, address) in moved.iter().enumerate() {
         let flags = if index == 0 { ["--peers", &peers] } else { ["--join", &moved[0]] };
         cluster.nodes[index] = Node::new(cluster.folder.path(), &format!("n{}", index + 1), address, &flags);
+
+        // The last node is told only of n1, so it could not find another leader.
+        if index == 1 {
+            let first = Client::lazy(moved[..1].to_vec(), Options::default()).unwrap();
+            until("n1 to lead", async || first.transfer_leader(Some("n1")).await.is_ok()).await;
+        }
     }
     until("a spare node", async || output(&cluster, &["status"]).contains("may stop: yes")).await;
 }
