@@ -76,7 +76,10 @@ pub(super) async fn work(client: Client, json: bool, has_timeout: bool, args: Wo
     worker.shutdown.failure().map_or(outcome.map_err(without_earlier_attempts), Err)
 }
 
-/// A worker's exit code says why it stopped. That one of its earlier attempts was unanswered is of no use to its caller.
+/// Makes a worker's exit code depend only on its last failure.
+///
+/// The client keeps an error indefinite after any unanswered attempt, but the caller needs to know why the worker
+/// stopped.
 fn without_earlier_attempts(mut failure: Failure) -> Failure {
     if let Failure::Call { error, .. } = &mut failure {
         let is_unanswered = [DEADLINE, TRANSPORT].contains(&error.reason.as_str())

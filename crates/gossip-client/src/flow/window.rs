@@ -176,7 +176,9 @@ impl Window {
         self.classes[call.class as usize].queued.take(&call)
     }
 
-    /// An outage limits only the retries of writes. The first attempt is the application's own load, and may get through.
+    /// The newest write, if it has not been sent yet and the window has room.
+    ///
+    /// An outage limits only the retries of writes, because a first attempt adds nothing to the application's load.
     fn new_write(&self) -> Option<CallId> {
         let newest = self.classes[Class::Write as usize].queued.last().copied();
         newest.filter(|call| !self.first_sent.contains_key(call) && self.has_room(Class::Write))
@@ -323,16 +325,18 @@ impl Window {
         self.classes[call.class as usize].queued.remove(&call);
         self.first_sent.remove(&call);
 
-        self.members(call).count -= 1;
-        if self.members(call).count == 0 {
+        let members = self.members(call);
+        members.count -= 1;
+        if members.count == 0 {
             self.groups.remove(&call.group);
         }
     }
 
     fn deactivate(&mut self, call: CallId) {
         self.free_slot(call);
-        self.members(call).active.remove(&call);
-        self.members(call).blocked.remove(&call);
+        let members = self.members(call);
+        members.active.remove(&call);
+        members.blocked.remove(&call);
         self.unblock_one(call);
     }
 

@@ -80,7 +80,7 @@ pub(crate) struct Policy<'a> {
     pub(crate) ticket: Option<&'a Ticket>,
 }
 
-/// What is left of a call's time and retries, and its next pause.
+/// The remaining time and retries of a call, and its backoff state.
 pub(super) struct Budget<'a> {
     policy: Policy<'a>,
     started: Instant,

@@ -80,7 +80,9 @@ fn is_same_value(flag: &Arg, typed: &OsStr, variable: &OsStr) -> bool {
         return is_same_path(Path::new(typed), Path::new(variable));
     }
 
-    let (Some(typed), Some(variable)) = (typed.to_str(), variable.to_str()) else { return false };
+    let Some(typed) = typed.to_str() else { return false };
+    let Some(variable) = variable.to_str() else { return false };
+
     let has_same_items = |normalize: fn(&str) -> String| {
         let set = |list| items(list).map(normalize).collect::<BTreeSet<_>>();
         set(typed) == set(variable)

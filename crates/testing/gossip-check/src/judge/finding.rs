@@ -30,7 +30,7 @@ pub struct Finding<'v> {
     pub refutes_linearizability: bool,
 }
 
-/// What a finding is about.
+/// The subject of a finding: a violated guarantee, a node, or a whole checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject<'v> {
     /// `number` is the position in [`Verdict::violations`].

@@ -139,7 +139,8 @@ fn op_line(op: &Op) -> String {
         }
     }
 
-    let (milliseconds, nanoseconds) = (1e3, 1e9);
+    let milliseconds = 1e3;
+    let nanoseconds = 1e9;
     for (key, per_second) in [("granted", milliseconds), ("deadline", milliseconds), ("believed-until", nanoseconds)] {
         if let Some(time) = op.value.get(key).and_then(Value::as_i64) {
             let _ = write!(line, " {key}={:.3}s", time as f64 / per_second);

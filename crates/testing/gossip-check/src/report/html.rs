@@ -198,7 +198,7 @@ fn anomalies(summary: &Summary<'_>, verdict: &Verdict, ops: &[Op], logs: &[NodeL
     out
 }
 
-/// What each checker said about an anomaly. The pictures link to these entries.
+/// Lists each checker's message for an anomaly. The pictures link to these entries.
 fn findings(anomaly: &Anomaly<'_>) -> String {
     let mut out = "<ul class=findings>\n".to_owned();
     for finding in &anomaly.findings {

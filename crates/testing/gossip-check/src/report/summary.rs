@@ -1,4 +1,4 @@
-//! What a report says, derived once from the verdict's findings. The text and the HTML only lay it out.
+//! The contents of a report, derived from the verdict's findings. The text and the HTML only format them.
 
 use super::anomalies::{Anomaly, Role, anomalies, distinct};
 use super::properties::{Row, linearizability, table};

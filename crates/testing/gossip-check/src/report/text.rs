@@ -100,7 +100,9 @@ fn column(text: &str, width: usize) -> String {
     format!("{:<width$}", format!("{text}  "))
 }
 
-/// The table has the main rows, and any other that failed or is unknown. If the HTML has the rest, they are only named.
+/// The table has the main rows, and any other that failed or is unknown.
+///
+/// If the run has an HTML report, the remaining rows are only named.
 fn table(summary: &Summary<'_>, validity: Validity, has_html: bool) -> Vec<String> {
     let is_in_table = |row: &&Row| match row.status {
         Some(Validity::False | Validity::Unknown) => true,

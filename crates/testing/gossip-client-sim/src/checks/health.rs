@@ -116,7 +116,7 @@ fn pair(a: Host, b: Host) -> (Host, Host) {
     (a.min(b), a.max(b))
 }
 
-/// What the earlier steps have left.
+/// The state that is carried over from earlier steps.
 #[derive(Default)]
 struct Memory {
     disturbed_until: BTreeMap<(Host, Host), Millis>,

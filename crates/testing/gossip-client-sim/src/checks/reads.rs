@@ -14,8 +14,10 @@ pub(super) fn check_reads(Evidence { record, log, .. }: &Evidence, conditions: &
         check_content(read, log)?;
 
         // A single node may be unable to serve, and a backup also waits for those of others.
-        let is_bounded = read.node.is_none() && read.kind != ReadKind::Backup;
-        let (Host::Worker(worker), true) = (read.host, is_bounded) else { return Ok(()) };
+        if read.node.is_some() || read.kind == ReadKind::Backup {
+            return Ok(());
+        }
+        let Host::Worker(worker) = read.host else { return Ok(()) };
 
         let served = conditions.service[worker].longest_service(read.from, read.to);
         ensure(served <= write_bound(), Rule::LateRead, || {

@@ -93,7 +93,7 @@ async fn send(client: &Client, kind: ReadKind, run: &str, shard: &str, how: Cons
     })
 }
 
-/// What the state in this backup reports about a run.
+/// Decodes a backup, and reads this run from its state.
 pub(crate) fn read_backup(bytes: &[u8], run: &str) -> Observed {
     let decode = || {
         let backup = Backup::read_from(bytes)?;

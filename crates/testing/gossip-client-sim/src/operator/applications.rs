@@ -1,4 +1,6 @@
-//! Experiments in which one client serves a whole application: several tenants, many items, or calls that retry for long.
+//! Experiments in which one client serves a whole application.
+//!
+//! They cover several tenants, many items, and calls that retry beyond their deadline.
 
 use std::cell::Cell;
 

@@ -55,7 +55,7 @@ const THREE_NODES: Setup = Setup { machines: 3, founders: 3, extra: Extra::Moves
 /// It takes a third of the time, which matters for the long limits.
 const ONE_NODE: Setup = Setup { machines: 1, founders: 1, ..THREE_NODES };
 
-/// What a script works with.
+/// The cluster's shared state and the operator's client, for use by a script.
 struct Cluster {
     shared: Rc<Shared>,
     client: Client,

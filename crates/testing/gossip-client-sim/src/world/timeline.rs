@@ -6,7 +6,7 @@ use super::network::{LINK_FAULTS, Network};
 use super::nodes::{self, Membership};
 use super::time::{Millis, NO_SKEW, NodeClock, is_paused, now};
 
-/// What the operator has done to one machine.
+/// The membership and the injected faults of one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Injected {
     pub(crate) membership: Membership,

@@ -92,7 +92,8 @@ pub(super) fn links(folder: &Path) -> String {
 fn files(folder: &Path, depth: usize) -> Vec<String> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let (Ok(name), Ok(kind)) = (entry.file_name().into_string(), entry.file_type()) else { continue };
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        let Ok(kind) = entry.file_type() else { continue };
         if name.starts_with('.') {
             continue;
         }

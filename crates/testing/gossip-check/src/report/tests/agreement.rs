@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::judge::Source;
 
-/// What another checker reports.
+/// The result of another checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reported {
     Pass,

@@ -37,7 +37,7 @@ pub(super) fn restart(run: Run) -> Run {
 fn outages(rows: &mut Rows) {
     let rule = Rule::Outage;
     rows.limit(Bound::Write, rule, [2_900, 3_100], outage);
-    // What the nodes report, such as a new term, extends no bound.
+    // A node's own status, such as a new term, does not extend a bound.
     rows.limit(Bound::Write, rule, [2_900, 3_100], |length| outage(length).poll(11_000, "n3", ":leader n1 :term 3"));
     rows.limit(Excuse::SilentNode, rule, [3_900, 4_100], |length| {
         outage(length).nodes(5).nemesis(9_000, "pause :value [n1 n2]")
