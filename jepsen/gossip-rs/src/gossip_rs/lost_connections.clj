@@ -51,7 +51,7 @@
       (let [reason   (stop-reason history)
             events   (remove nil? [(summary test) (some->> reason (str "the run ended early: "))])
             row      {:valid?               (if reason :unknown true)
-                      :too-little-evidence? true
+                      :too-little-evidence? (some? reason)
                       :summary              (str/join "; " events)
                       ;; A short report leaves out the summary of a checker that has passed.
                       :note                 (summary test)}

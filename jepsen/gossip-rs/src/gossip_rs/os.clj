@@ -48,7 +48,7 @@
   (let [address (connection/address opts node)]
     (when-let [other (some #(when (= address (connection/address opts %)) %)
                            (remove #{node} (:nodes opts)))]
-      (refuse! node (str other " has the same address, " address)))))
+      (refuse! node (str other " has the same address, " address) ". Name each machine once"))))
 
 (defn- reserve!
   [opts run-id node run]

@@ -424,7 +424,7 @@ impl<'a> Stage<'a> {
             Some(took) => {
                 let seconds = took.as_secs_f64();
                 let rounds = took.as_nanos() as f64 / GOSSIP_ROUND_NS as f64;
-                format!("gossip: after the last change, all views converged within {seconds:.1} s ({rounds:.0} rounds)")
+                format!("gossip: after the last change, all views converged within {seconds:.1} s ({rounds:.1} rounds)")
             }
             None => format!("gossip: after the last change, the views did not converge within {timeout:?}"),
         });
