@@ -110,12 +110,7 @@ impl Local {
 }
 
 fn is_removed(core: &Handle, id: u64) -> bool {
-    was_removed(&core.members().borrow(), id)
-}
-
-/// Whether this id belongs to a removed node. Ids are never reused.
-fn was_removed(members: &Members, id: u64) -> bool {
-    id < members.next_id && !members.nodes.iter().any(|member| member.id == id)
+    core.members().borrow().was_removed(id)
 }
 
 /// Whether this id was not assigned yet. A node without a snapshot has no member list, and cannot tell.

@@ -271,6 +271,13 @@ pub struct Members {
     pub next_id: NodeId,
 }
 
+impl Members {
+    /// Whether this id belongs to a removed node. Ids are never reused.
+    pub fn was_removed(&self, id: NodeId) -> bool {
+        id < self.next_id && !self.nodes.iter().any(|member| member.id == id)
+    }
+}
+
 /// One node of the group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
