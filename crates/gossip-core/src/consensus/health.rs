@@ -34,7 +34,9 @@ impl<M: StateMachine> Group<M> {
         };
         let follows = || {
             let is_healthy = self.leader().is_some_and(|leader| self.was_confirmed_within(leader, self.max_delay()));
-            is_healthy && self.applied > 0 && self.applied + MAX_LAG >= self.readiness.leader_commit
+            // The leader knows only what this node has stored. After a change of the members, applying can take longer.
+            let required = self.readiness.required_index().max(1);
+            is_healthy && self.applied >= required && self.applied + MAX_LAG >= self.readiness.leader_commit
         };
         !self.failed && !self.removed && !self.is_quarantined() && if self.leads() { leads() } else { follows() }
     }

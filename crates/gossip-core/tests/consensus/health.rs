@@ -68,6 +68,22 @@ fn a_slightly_slow_follower_and_equally_slow_disks_stay_healthy() {
     }
 }
 
+/// Entries after a change of the members wait for a further sync before they are applied.
+#[test]
+fn a_follower_that_has_stored_old_entries_is_ready_only_once_it_has_applied_them() {
+    let (mut net, leader, follower) = cluster(4);
+    net.slow_disks.insert(follower, 3_000);
+    net.change(leader, Change::AddNode { name: "n4".into(), address: "n4:1".into() });
+    net.run(SECOND * 3 - STEP);
+    net.submit(leader, 1, NO_WAIT);
+    net.run(SECOND);
+    assert_eq!(net.group(follower).members().nodes.len(), 3, "the change waits for the newest write");
+    assert_eq!(state(&net, follower), (false, Some(3)));
+
+    net.run(SECOND * 3);
+    assert_eq!(state(&net, follower), (true, Some(3)));
+}
+
 /// Cuts off a node that cannot campaign, which is how other nodes forget their leader. Then reconnects it.
 fn assert_forgets_leader_while_cut_off(net: &mut Net, id: u64, role: Role) {
     let (leader, timeout) = (net.leader(), Config::default().election_timeout());
