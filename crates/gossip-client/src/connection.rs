@@ -2,7 +2,6 @@
 
 use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -12,6 +11,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::bytes_codec;
+use crate::overdue::LastCommit;
 use crate::pipeline::Pipeline;
 
 /// The standard health check. It needs no credentials and does not involve consensus.
@@ -26,14 +26,7 @@ pub(crate) struct Connection {
     /// When the last probe was answered. It is locked during a probe, so that all calls share one.
     probed: Mutex<Option<Instant>>,
     has_responded: AtomicBool,
-    last_commit: Arc<std::sync::Mutex<Option<Commit>>>,
-}
-
-/// The times of a successful write.
-#[derive(Clone, Copy, Debug)]
-struct Commit {
-    sent: Instant,
-    answered: Instant,
+    pub(crate) last_commit: LastCommit,
 }
 
 impl Connection {
@@ -44,13 +37,13 @@ impl Connection {
             pipeline: Pipeline::new(Handle::current()),
             probed: Mutex::default(),
             has_responded: AtomicBool::new(false),
-            last_commit: Arc::default(),
+            last_commit: LastCommit::default(),
         }
     }
 
     /// A new connection to the same address. Its requests may queue on the link behind those of this one.
     pub(crate) fn replacement(&self, channel: Channel) -> Self {
-        let new = Connection { last_commit: Arc::clone(&self.last_commit), ..Connection::new(&self.address, channel) };
+        let new = Connection { last_commit: self.last_commit.clone(), ..Connection::new(&self.address, channel) };
         new.pipeline.inherit(&self.pipeline);
         new
     }
@@ -68,23 +61,16 @@ impl Connection {
         is_response
     }
 
-    pub(crate) fn note_commit(&self, sent: Instant) {
-        *self.last_commit.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Commit { sent, answered: Instant::now() });
-    }
-
     /// Resolves when a request that is sent now is overdue, which is usually after `time`.
     ///
-    /// While earlier writes are still being answered, the request is only queued behind them, and a duplicate would
-    /// lengthen that queue. So it gets `extension` after each of them, up to a total of `limit`.
+    /// It gets `extension` after the response to each earlier write, up to a total of `limit`.
     pub(crate) async fn overdue(&self, time: Duration, limit: Duration, extension: Duration) {
         let sent = Instant::now();
         let mut allowed = time;
         while sent.elapsed() < allowed {
             sleep(allowed.saturating_sub(sent.elapsed())).await;
-            let last = *self.last_commit.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(earlier) = last.filter(|commit| commit.sent <= sent) {
-                allowed = (earlier.answered - sent).saturating_add(extension).min(limit);
+            if let Some(answered) = self.last_commit.ahead_of(sent) {
+                allowed = (answered - sent).saturating_add(extension).min(limit);
             }
         }
     }

@@ -6,6 +6,7 @@
 use std::future::{Future, poll_fn};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,6 +21,29 @@ pub(crate) const MOST_OVERDUE: usize = 4;
 
 /// The least time for which a rejection waits for the other attempts.
 const LEAST_GRACE: Duration = Duration::from_millis(100);
+
+/// The last successful write on a connection. While earlier writes are still being answered, a request is only queued
+/// behind them, and a duplicate would lengthen that queue.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LastCommit(Arc<Mutex<Option<Commit>>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Commit {
+    sent: Instant,
+    answered: Instant,
+}
+
+impl LastCommit {
+    pub(crate) fn record(&self, sent: Instant) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Commit { sent, answered: Instant::now() });
+    }
+
+    /// When that write was answered, unless it was sent after this time.
+    pub(crate) fn ahead_of(&self, sent: Instant) -> Option<Instant> {
+        let commit = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        (commit.sent <= sent).then_some(commit.answered)
+    }
+}
 
 /// The overdue attempts, and what the finished ones revealed.
 pub(crate) struct Overdue<L> {
@@ -89,6 +113,17 @@ impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
             response => Poll::Ready(response),
         })
         .await
+    }
+
+    /// Waits until the time that `until` returns has passed. That time may move.
+    pub(crate) async fn finish_while(&mut self, until: impl Fn() -> Option<Instant>) -> Option<T> {
+        while !self.attempts.is_empty() {
+            let until = until().filter(|until| *until > Instant::now())?;
+            if let Some(response) = self.finish(until).await {
+                return Some(response);
+            }
+        }
+        None
     }
 
     fn poll_success(&mut self, cx: &mut Context<'_>) -> Option<T> {

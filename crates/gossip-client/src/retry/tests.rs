@@ -6,7 +6,7 @@ use std::pin::Pin;
 use super::policy::FIRST_PAUSE;
 use super::*;
 use crate::error::TRANSPORT;
-use crate::flow::{Class, Group};
+use crate::flow::{Class, Flow, Group};
 use crate::overdue::MOST_OVERDUE;
 
 const POLICY: Policy<'static> = Policy {
@@ -56,6 +56,31 @@ fn away() -> Direction {
 
 const NEVER: u64 = 1 << 30;
 
+type Response = Pin<Box<dyn Future<Output = Result<u32, Error>>>>;
+
+/// An attempt whose outcome arrives after `delay`. It is overdue after `time`.
+async fn respond(
+    last_commit: &LastCommit,
+    time: Duration,
+    delay: Duration,
+    outcome: Result<u32, Error>,
+) -> Result<u32, Failed<Response>> {
+    let sent = Instant::now();
+    let commits = last_commit.clone();
+    let mut response: Response = Box::pin(async move {
+        sleep(delay).await;
+        commits.record(sent);
+        outcome
+    });
+    match tokio::time::timeout(time, &mut response).await {
+        Ok(outcome) => outcome.map_err(|error| Failed { error, address: "n".into(), late: None }),
+        Err(_) => {
+            let late = Some((response, last_commit.clone()));
+            Err(Failed { error: refusal(DEADLINE, false), address: "n".into(), late })
+        }
+    }
+}
+
 /// Runs the retry loop against responses that take this many milliseconds. The last one repeats. Returns the
 /// result, the call's duration in tenths of a second, and the attempts.
 async fn run_timed(
@@ -68,16 +93,7 @@ async fn run_timed(
         let (millis, outcome) = script[attempts.len().min(script.len() - 1)].clone();
         let time = attempt.time;
         attempts.push(attempt);
-        let mut response: Pin<Box<dyn Future<Output = _>>> = Box::pin(async move {
-            sleep(Duration::from_millis(millis)).await;
-            outcome
-        });
-        async move {
-            match tokio::time::timeout(time, &mut response).await {
-                Ok(outcome) => outcome.map_err(|error| Failed { error, address: "n".into(), late: None }),
-                Err(_) => Err(Failed { error: refusal(DEADLINE, false), address: "n".into(), late: Some(response) }),
-            }
-        }
+        async move { respond(&LastCommit::default(), time, Duration::from_millis(millis), outcome).await }
     })
     .await;
     (result, begun.elapsed().as_millis() / 100, attempts)
@@ -289,9 +305,54 @@ async fn a_rejection_that_may_end_is_retried_for_its_own_time() {
     let extra = ExtraRetries::NONE.credentials_while(|elapsed| elapsed < Duration::from_secs(9));
     let policy = Policy { extra: &extra, needs_level: true, wait: Duration::from_secs(7), retries: 1, ..POLICY };
     for (reason, seconds) in [("UNAUTHENTICATED", 9..10), ("LEVEL_TOO_LOW", 2..3), ("LEASE_HELD", 6..8)] {
-        let policy = Policy { call_timeout: Duration::from_millis(50), ..policy };
+        // The timeout must exceed the random part of a pause.
+        let policy = Policy { call_timeout: Duration::from_millis(300), ..policy };
         let (result, tenths, _) = run_timed(policy, &[(0, Err(refusal(reason, true)))]).await;
         assert_eq!(result, Err(refusal(reason, true)));
         assert!(seconds.contains(&(tenths / 10)), "{reason}: {tenths}");
+    }
+}
+
+/// The link delivers the first 60 requests after 1.2 s, and then as many each 0.8 s.
+#[tokio::test(start_paused = true)]
+async fn calls_that_are_still_queued_on_a_narrow_link_are_not_sent_again() {
+    let flow = Flow::default();
+    let last_commit = LastCommit::default();
+    let attempts = Cell::new(0);
+    let begun = Instant::now();
+    let send = |attempt: Attempt| {
+        let batch = attempts.replace(attempts.get() + 1) / 60;
+        let arrival = begun + Duration::from_millis(1_200 + 800 * batch);
+        respond(&last_commit, attempt.time, arrival - Instant::now(), Ok(1))
+    };
+
+    let renew = async |_| {
+        let ticket = flow.enter(Group::new(Class::Renewal, "a"), POLICY.call_timeout);
+        assert_eq!(with_retries(Policy { ticket: Some(&ticket), ..POLICY }, send).await, Ok(1));
+        ticket.answered();
+    };
+    futures::future::join_all((0..150).map(renew)).await;
+    assert!(attempts.get() <= 160, "{attempts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_responses_to_earlier_writes_delay_a_retry() {
+    // The last response to another write arrives after 2.4 s.
+    for (others_sent_after_ms, expected_tenths) in [(0, 34), (1, 10)] {
+        let last_commit = LastCommit::default();
+        let begun = Instant::now();
+        let respond_to_others = async {
+            for _ in 0..4 {
+                sleep(Duration::from_millis(600)).await;
+                last_commit.record(begun + Duration::from_millis(others_sent_after_ms));
+            }
+        };
+
+        let delay = Cell::new(Duration::from_millis(NEVER));
+        let call = async {
+            with_retries(POLICY, |attempt| respond(&last_commit, attempt.time, delay.take(), Ok(1))).await.unwrap();
+            begun.elapsed().as_millis() / 100
+        };
+        assert_eq!(futures::join!(call, respond_to_others).0, expected_tenths);
     }
 }
