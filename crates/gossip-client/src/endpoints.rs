@@ -78,6 +78,8 @@ struct State {
     learned: Learned,
     /// The connection of the last successful call, and the task that began to follow the members there.
     follower: (Weak<Connection>, JoinSet<()>),
+    /// Whether that task has lost its node. Its pauses then grow.
+    is_follower_searching: bool,
     /// The remaining time budget for releasing leases at runtime shutdown.
     last_wait: Duration,
 }
@@ -160,6 +162,7 @@ impl Pool {
             switches: 0,
             learned: Learned::default(),
             follower: Default::default(),
+            is_follower_searching: false,
             last_wait: LAST_WAIT,
         });
         Ok(Pool {
@@ -203,20 +206,27 @@ impl Pool {
         self.has_succeeded.store(true, Ordering::Relaxed);
     }
 
-    /// Records that the chosen node has served a call. On another connection than before, `follow` replaces the task that
-    /// follows the members.
+    /// Records that the chosen node has served a call. `follow` replaces the task that follows the members, if the
+    /// connection has changed or an outage has interrupted that task.
     pub(crate) fn note_served<F>(&self, connection: &Arc<Connection>, follow: impl FnOnce() -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let mut state = self.lock();
-        state.switches = 0;
-        if state.follower.0.as_ptr() != Arc::as_ptr(connection) {
+        let ends_outage = std::mem::take(&mut state.switches) > 0;
+        if state.follower.0.as_ptr() != Arc::as_ptr(connection) || ends_outage && state.is_follower_searching {
             let _entered = self.background.get().map(Handle::enter);
             let mut task = JoinSet::new();
             task.spawn(follow());
             state.follower = (Arc::downgrade(connection), task);
+            state.is_follower_searching = false;
         }
+    }
+
+    /// Records that the follower has lost its node, and returns the addresses to try next.
+    pub(crate) fn search_for_follower(&self) -> Vec<String> {
+        self.lock().is_follower_searching = true;
+        self.known_addresses()
     }
 
     /// Records the members' addresses, as the node at `from` has reported them.
@@ -246,7 +256,7 @@ impl Pool {
     }
 
     /// The endpoints, and then the other members' addresses. Unresponsive ones come last.
-    pub(crate) fn known_addresses(&self) -> Vec<String> {
+    fn known_addresses(&self) -> Vec<String> {
         let state = self.lock();
         let learned = state.learned.beyond(&self.endpoints);
         let mut addresses: Vec<String> = self.endpoints.iter().chain(learned).cloned().collect();
@@ -344,14 +354,16 @@ impl Pool {
 
     /// Replaces a connection whose node has been unable to serve for `tolerance`. An endpoint may be a load balancer,
     /// which sends only new connections to a healthy node.
-    ///
-    /// The old connection stays in use until the new one responds, because a name lookup or a handshake can be slow.
     pub(crate) fn reconnect(self: &Arc<Self>, old: &Arc<Connection>, tolerance: Duration) {
         // After a fail-over, a first handshake may be queued behind thousands of others, and a
         // second would lengthen that queue.
-        if !old.has_responded() && self.endpoints.len() > 1 {
-            return;
+        if old.has_responded() || self.endpoints.len() == 1 {
+            self.open_replacement(old, tolerance);
         }
+    }
+
+    /// The old connection stays in use until the new one responds, because a name lookup or a handshake can be slow.
+    pub(crate) fn open_replacement(self: &Arc<Self>, old: &Arc<Connection>, tolerance: Duration) {
         let is_due = self.known_addresses().contains(&old.address)
             && self.lock().failing.entry(old.address.clone()).or_insert(Failing::new(tolerance)).is_due(tolerance);
         let Some(Ok(new)) = is_due.then(|| self.open(&old.address, |channel| old.replacement(channel))) else { return };

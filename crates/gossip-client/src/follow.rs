@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 
 use crate::bytes_codec::LARGEST_ANSWER;
 use crate::endpoints::Pool;
-use crate::learned::Cluster;
+use crate::learned::{Cluster, PROBE_INTERVAL};
 use crate::token::Token;
 
 /// A short-lived client sends nothing, and after a fail-over the calls come first.
@@ -39,7 +39,7 @@ impl Follower {
     pub(crate) async fn run(mut self, first: String) {
         sleep(START_DELAY).await;
         self.follow(&first).await;
-        while let Some(addresses) = self.pool.upgrade().map(|pool| pool.known_addresses()) {
+        while let Some(addresses) = self.pool.upgrade().map(|pool| pool.search_for_follower()) {
             for address in &addresses {
                 self.follow(address).await;
             }
@@ -48,12 +48,14 @@ impl Follower {
     }
 
     /// Lets calls use a learned address, if a node of their cluster serves there.
-    pub(crate) async fn probe(self, address: String) {
-        if let Some((_, cluster, _)) = self.connect(&address).await
-            && let Some(pool) = self.pool.upgrade()
-        {
-            pool.confirm(&address, &cluster);
-        }
+    pub(crate) async fn probe(self, address: String) -> Option<()> {
+        // No call uses this connection yet, so none would replace it if it is dead.
+        let connection = self.pool.upgrade()?.connection(&address).ok()?;
+        self.pool.upgrade()?.open_replacement(&connection, 2 * PROBE_INTERVAL);
+
+        let (_, cluster, _) = self.connect(&address).await?;
+        self.pool.upgrade()?.confirm(&address, &cluster);
+        Some(())
     }
 
     /// Fails unless a ready node of the client's cluster responds. One that is not ready may have been removed long ago.

@@ -180,6 +180,29 @@ async fn server_behind_firewall(reset: Arc<Notify>) -> String {
 }
 
 #[tokio::test]
+async fn the_end_of_an_outage_restarts_only_a_follower_that_has_lost_its_node() {
+    let pool = pool(&["a:1"]).unwrap();
+    let connection = pool.connection("a:1").unwrap();
+    let starts_follower = || {
+        let mut has_started = false;
+        pool.note_served(&connection, || {
+            has_started = true;
+            async {}
+        });
+        has_started
+    };
+    let fail = || pool.choose(Direction::Away("a:1".into()));
+    assert!(starts_follower());
+
+    fail();
+    assert!(!starts_follower());
+    pool.search_for_follower();
+    assert!(!starts_follower(), "a node may serve calls, and never list its members");
+    fail();
+    assert!(starts_follower());
+}
+
+#[tokio::test]
 async fn one_dead_connection_makes_the_pool_replace_the_others() {
     let reset = Arc::new(Notify::new());
     let first = server_behind_firewall(Arc::clone(&reset)).await;
