@@ -22,25 +22,36 @@ const IDLE_LIMIT: Millis = 4_000;
 pub(crate) struct Faults<'a> {
     shared: &'a Shared,
     nemesis: Nemesis<'a>,
-    /// The members before each step with a fault, and until when a client may know no others.
-    known_to_clients: Vec<(Vec<usize>, Millis)>,
+    stale_views: Vec<StaleView>,
+}
+
+/// The members before a step with a fault. Clients may not learn of others for a time.
+pub(crate) struct StaleView {
+    members: Vec<usize>,
+    from: Millis,
+    until: Millis,
+}
+
+impl StaleView {
+    pub(crate) fn now() -> Self {
+        StaleView { members: nodes::cluster(), from: now(), until: now() }
+    }
 }
 
 impl<'a> Faults<'a> {
     pub(crate) fn new(shared: &'a Shared, nemesis: Nemesis<'a>) -> Self {
-        Faults { shared, nemesis, known_to_clients: Vec::new() }
+        Faults { shared, nemesis, stale_views: Vec::new() }
     }
 
     /// Runs a step, often beside a fault. Returns when both have ended.
     pub(super) async fn during<T>(&mut self, step: impl Future<Output = T>) -> T {
-        // Clients may not learn of a node that this step adds.
-        let known = nodes::cluster();
+        let view = StaleView::now();
         let fault = async {
             if chance(60) {
                 let delay = within(10, pick(&[100, 600]));
                 let is_wanted = |occurrence: &Occurrence| Stress::Strikes.is_on() && is_target(occurrence.node);
                 let occurrence = rare::next(delay, is_wanted).await;
-                self.strike(known, occurrence.map(|occurrence| occurrence.node)).await;
+                self.strike(view, occurrence.map(|occurrence| occurrence.node)).await;
             }
         };
         futures::join!(step, fault).0
@@ -57,26 +68,27 @@ impl<'a> Faults<'a> {
         if is_idle {
             count("lifecycle: changes of an idle cluster", await_idle_log().await.into());
         }
+        let view = StaleView::now();
         change.await?;
         if is_idle {
             sleep(within(0, 1_000)).await;
         }
         self.shared.is_idle.set(false);
-        Ok(self.crash_and_start_majority().await?)
+        Ok(self.crash_and_start_majority(view).await?)
     }
 
     /// The manual asks the operator to let clients reconnect before the last node that they know is removed.
     pub(crate) async fn await_clients_before_removing(&self, node: usize) {
         let remaining = others(node);
-        for (known, until) in &self.known_to_clients {
-            if !known.iter().any(|known| remaining.contains(known)) {
-                sleep_until(*until).await;
+        for view in &self.stale_views {
+            if !view.members.iter().any(|member| remaining.contains(member)) {
+                sleep_until(view.until).await;
             }
         }
     }
 
     /// Any majority of the members can elect a leader.
-    pub(super) async fn crash_and_start_majority(&mut self) -> Checked {
+    pub(super) async fn crash_and_start_majority(&mut self, view: StaleView) -> Checked {
         let members = steady_members();
         let leaving = nodes::cluster().into_iter().filter(|node| !members.contains(node));
         leaving.for_each(nodes::kill);
@@ -87,12 +99,12 @@ impl<'a> Faults<'a> {
         majority.iter().for_each(|node| nodes::with(*node, Node::start));
         count("lifecycle: crashes after a change", 1);
         await_leader(|| format!("after a crash, the majority {:?}", names(&majority))).await?;
-        self.nemesis.step(Action::Start).await;
+        self.end_fault(Action::Start, view).await;
         Ok(())
     }
 
     /// Injects one of the usual faults, and ends it. It hits the node that has just had a rare event, if there is one.
-    async fn strike(&mut self, known_to_clients: Vec<usize>, with_event: Option<usize>) {
+    async fn strike(&mut self, view: StaleView, with_event: Option<usize>) {
         let running: Vec<usize> = nodes::cluster().into_iter().filter(|node| is_target(*node)).collect();
         if running.is_empty() {
             return;
@@ -100,7 +112,7 @@ impl<'a> Faults<'a> {
         let (begin, end) = draw(&running, with_event);
         self.nemesis.step(begin).await;
         sleep(within(50, pick(&[600, 2_500]))).await;
-        self.end_fault(end, known_to_clients).await;
+        self.end_fault(end, view).await;
 
         // A node that is being removed keeps its service, which restarts it unless it has exited by itself.
         for node in running.into_iter().filter(|node| !nodes::is_up(*node)) {
@@ -111,17 +123,24 @@ impl<'a> Faults<'a> {
     }
 
     /// Ends a fault, during which the clients may have learned of no other nodes.
-    pub(crate) async fn end_fault(&mut self, end: Action, known_to_clients: Vec<usize>) {
+    pub(crate) async fn end_fault(&mut self, end: Action, view: StaleView) {
         let delay = if end == Action::StopClientFault { Excuse::ClientKeepalive } else { Excuse::ClientRetry };
         self.nemesis.step(end).await;
-        self.known_to_clients.push((known_to_clients, now() + delay.amount()));
+
+        // A client that has not caught up after an earlier fault meets this one too.
+        let began = view.from;
+        self.stale_views.push(view);
+        for view in self.stale_views.iter_mut().filter(|view| view.until >= began) {
+            view.until = view.until.max(now() + delay.amount());
+        }
     }
 
     /// Stops one node while a step checks the others, and then starts it again.
     pub(super) async fn without(&mut self, node: usize, check: impl Future<Output = Checked>) -> Checked {
+        let view = StaleView::now();
         self.nemesis.step(Action::Kill(targets(&[node]))).await;
         check.await?;
-        self.nemesis.step(Action::Start).await;
+        self.end_fault(Action::Start, view).await;
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use anyhow::Result;
 use gossip_client::OpId;
 use gossip_harness::schedule::{LinkFault, node_name};
 
-use super::faults::{Faults, await_leader};
+use super::faults::{Faults, StaleView, await_leader};
 use super::gossipctl;
 use super::machines::{OldFolders, running_old_node};
 use crate::nemesis::members::{others, retry, start_joining};
@@ -140,7 +140,7 @@ async fn move_members(faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> 
         remove(node).await?;
         await_exit(node, old_folders).await?;
     }
-    Ok(faults.crash_and_start_majority().await?)
+    Ok(faults.crash_and_start_majority(StaleView::now()).await?)
 }
 
 /// A member gets an empty disk. It may start with its old flags before the operator replaces it.

@@ -86,8 +86,9 @@ impl Link {
     }
 
     fn set_fault(&mut self, fault: Option<LinkFault>) {
-        // Like the proxies of a local run, a repaired link delivers its backlog at once.
-        if self.fault.is_some() && fault.is_none() {
+        // Like the proxies of a local run, a repaired link delivers its backlog at once. So does one whose next fault
+        // begins in the same step.
+        if self.fault != fault {
             self.arrivals.iter_mut().for_each(|arrival| *arrival = 0);
         }
         self.fault = fault;

@@ -5,7 +5,7 @@ use gossip_harness::schedule::Action;
 
 use super::clients::isolate;
 use super::{Cluster, ONE_NODE, Rows, Setup, THREE_NODES, after, follower, pause};
-use crate::lifecycle::faults::{Faults, await_leader};
+use crate::lifecycle::faults::{Faults, StaleView, await_leader};
 use crate::lifecycle::founding::{check_restored, take_backup};
 use crate::lifecycle::machines::OldFolders;
 use crate::lifecycle::{gossipctl, steps};
@@ -62,18 +62,25 @@ pub(super) fn add_rows(rows: &mut Rows<'_>) {
         Excuse::ClientRetry,
         Rule::LateResponse,
         [2_000, 5_000],
-        async |cluster: &Cluster, absence| move_cluster(cluster, Action::StopPartition, absence).await,
+        async |cluster: &Cluster, absence| move_cluster(cluster, Action::StopPartition, 0, absence).await,
+    );
+    rows.with(one_of_two).limit(
+        Excuse::ClientRetry,
+        Rule::LateResponse,
+        [5_000, 9_000],
+        async |cluster: &Cluster, absence| move_cluster(cluster, Action::StopPartition, 3_000, absence).await,
     );
     rows.with(one_of_two).limit(
         Excuse::ClientKeepalive,
         Rule::LateResponse,
         [7_000, 12_000],
-        async |cluster: &Cluster, absence| move_cluster(cluster, Action::StopClientFault, absence).await,
+        async |cluster: &Cluster, absence| move_cluster(cluster, Action::StopClientFault, 0, absence).await,
     );
 }
 
 /// Replaces the only node after a fault. A worker reconnects only after its absence, which the operator does not know.
-async fn move_cluster(cluster: &Cluster, end_of_fault: Action, absence: Millis) -> Result<()> {
+/// Another fault of the length `next_fault` may follow the addition of the new node.
+async fn move_cluster(cluster: &Cluster, end_of_fault: Action, next_fault: Millis, absence: Millis) -> Result<()> {
     let Cluster { shared, client } = cluster;
     let mut faults = Faults::new(shared, Nemesis::new(&shared.scenario, &shared.recorder, client));
     shared.is_idle.set(true);
@@ -81,8 +88,13 @@ async fn move_cluster(cluster: &Cluster, end_of_fault: Action, absence: Millis) 
     sleep(1_000).await;
 
     isolate(&[0], absence);
-    faults.end_fault(end_of_fault, vec![0]).await;
+    faults.end_fault(end_of_fault.clone(), StaleView::now()).await;
     steps::grow().await?;
+    if next_fault > 0 {
+        let view = StaleView::now();
+        sleep(next_fault).await;
+        faults.end_fault(end_of_fault, view).await;
+    }
     faults.await_clients_before_removing(0).await;
     steps::remove(0).await?;
     steps::await_exit(0, &mut OldFolders::default()).await?;
