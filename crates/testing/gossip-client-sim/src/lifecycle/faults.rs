@@ -40,7 +40,9 @@ impl StaleView {
 
 impl<'a> Faults<'a> {
     pub(crate) fn new(shared: &'a Shared, nemesis: Nemesis<'a>) -> Self {
-        Faults { shared, nemesis, stale_views: Vec::new() }
+        // A new client knows only the founders.
+        let first_view = StaleView { until: now() + Excuse::ClientRetry.amount(), ..StaleView::now() };
+        Faults { shared, nemesis, stale_views: vec![first_view] }
     }
 
     /// Runs a step, often beside a fault. Returns when both have ended.

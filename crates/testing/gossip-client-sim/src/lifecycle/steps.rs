@@ -52,8 +52,7 @@ pub(super) async fn take_one(faults: &mut Faults<'_>, old_folders: &mut OldFolde
         Step::Shrink => {
             let target = if chance(70) { nodes::cluster().len() - 1 } else { 1 };
             while nodes::cluster().len() > target {
-                let node = pick_member();
-                faults.await_clients_before_removing(node).await;
+                let node = pick_dispensable_member(faults).await;
                 faults.around_change(remove(node)).await?;
                 await_exit(node, old_folders).await?;
                 gossipctl::await_members().await?;
@@ -85,12 +84,15 @@ fn draw(old_folders: &OldFolders) -> Step {
     pick(&steps)
 }
 
-/// Often a founder or the leader.
-fn pick_member() -> usize {
+/// Often a founder or the leader. Returns once the clients must know another member.
+async fn pick_dispensable_member(faults: &Faults<'_>) -> usize {
     let members = nodes::cluster();
     let is_founder = |node: &&usize| nodes::with(**node, |node| !node.flags.founders.is_empty());
     let founder = members.iter().find(is_founder).copied().filter(|_| chance(60));
-    founder.or(nodes::leader().filter(|_| chance(50))).unwrap_or_else(|| pick(&members))
+    let node = founder.or(nodes::leader().filter(|_| chance(50))).unwrap_or_else(|| pick(&members));
+
+    faults.await_clients_before_removing(node).await;
+    node
 }
 
 /// Adds a machine. It may still run an old node under the same name.
@@ -133,7 +135,7 @@ pub(crate) async fn await_exit(node: usize, old_folders: &mut OldFolders) -> Che
 
 /// Moves members to other machines while one is down. It may then know none of the other voters.
 async fn move_members(faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> Result<()> {
-    let absent = pick_member();
+    let absent = pick_dispensable_member(faults).await;
     nodes::kill(absent);
     for node in sample(&others(absent), pick(&[1, 2, 2])) {
         grow().await?;
@@ -145,7 +147,7 @@ async fn move_members(faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> 
 
 /// A member gets an empty disk. It may start with its old flags before the operator replaces it.
 async fn lose_disk(faults: &mut Faults<'_>) -> Result<()> {
-    let node = pick_member();
+    let node = pick_dispensable_member(faults).await;
     let wipe = || {
         nodes::kill(node);
         nodes::with(node, Node::replace_disk);
