@@ -52,11 +52,16 @@ pub(crate) async fn print(
     profiles: Option<&Path>,
 ) -> Result<Option<Rise>> {
     println!("The cost of one operation of a single worker");
-    let current = measure(None, profiles).await?;
-    let released = match last_release {
-        Some(program) => Some(measure(Some(program), None).await.context("the last release")?),
-        None => None,
+
+    // The share of idle work depends on the machine's load, so both builds run at the same time.
+    let released = async {
+        match last_release {
+            Some(program) => measure(Some(program), None).await.map(Some).context("the last release"),
+            None => Ok(None),
+        }
     };
+    let (current, released) = tokio::try_join!(measure(None, profiles), released)?;
+
     let mut rows = Vec::new();
     for (index, name) in NAMES.into_iter().enumerate() {
         let value = current[index];
@@ -121,13 +126,13 @@ async fn measure(program: Option<&Path>, profiles: Option<&Path>) -> Result<[f64
 
 /// The counts for each operation of `load`, without the work that idle nodes do in the same time.
 async fn count(counters: &mut [Counter; 2], load: impl Future<Output = Result<u32>>) -> Result<[f64; 4]> {
-    take_counts(counters)?;
+    take_counts(counters).await?;
     let started = Instant::now();
     let operations = load.await?;
-    let busy = take_counts(counters)?;
+    let busy = take_counts(counters).await?;
     let busy_time = started.elapsed();
     sleep(busy_time).await;
-    let idle = take_counts(counters)?;
+    let idle = take_counts(counters).await?;
     let idle_time = started.elapsed() - busy_time;
 
     // Probes of the connections run on real time, so a slow machine would add more of them.
@@ -135,9 +140,9 @@ async fn count(counters: &mut [Counter; 2], load: impl Future<Output = Result<u3
     Ok(std::array::from_fn(|index| (busy[index] - idle[index] * idle_share) / f64::from(operations)))
 }
 
-fn take_counts([leader, follower]: &mut [Counter; 2]) -> Result<[f64; 4]> {
-    let leader = leader.take()?;
-    let follower = follower.take()?;
+async fn take_counts([leader, follower]: &mut [Counter; 2]) -> Result<[f64; 4]> {
+    let leader = leader.take().await?;
+    let follower = follower.take().await?;
     let counts = [leader.instructions, leader.system_calls, follower.instructions, follower.system_calls];
     Ok(counts.map(|count| count as f64))
 }

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
 
 use crate::processes::on_path;
 
@@ -52,8 +52,8 @@ impl Counter {
     }
 
     /// The counts since the previous call.
-    pub(super) fn take(&mut self) -> Result<Counts> {
-        let profile = self.write_profile()?;
+    pub(super) async fn take(&mut self) -> Result<Counts> {
+        let profile = self.write_profile().await?;
         let total = profile.lines().find_map(|line| line.strip_prefix("totals: "));
         let instructions = total.context("Valgrind's profile has no total")?.trim().parse()?;
 
@@ -64,12 +64,12 @@ impl Counter {
         Ok(Counts { instructions, system_calls })
     }
 
-    fn write_profile(&mut self) -> Result<String> {
+    async fn write_profile(&mut self) -> Result<String> {
         let mut vgdb = Command::new("vgdb");
         vgdb.arg(format!("--vgdb-prefix={}/control", self.folder.display()));
         // A node wakes up often enough to see the request, so no permission to trace it is needed.
         vgdb.args([&format!("--pid={}", self.pid), "--max-invoke-ms=0", "--cmd-time-out=60", "dump"]);
-        let output = vgdb.output().context("cannot start vgdb, which is a part of Valgrind")?;
+        let output = vgdb.output().await.context("cannot start vgdb, which is a part of Valgrind")?;
         ensure!(output.status.success(), "vgdb failed: {}", String::from_utf8_lossy(&output.stderr));
         self.profiles += 1;
         self.read(&format!("profile.{}.{}", self.pid, self.profiles))
