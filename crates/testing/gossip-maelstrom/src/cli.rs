@@ -53,6 +53,9 @@ enum Command {
         /// The limit on server messages per operation (exclusive).
         #[arg(long)]
         messages_below: Option<f64>,
+        /// Divide the messages by at least this many operations, so that a slow machine does not fail their bound.
+        #[arg(long, default_value_t = 0)]
+        least_operations: u64,
         /// The limit on the median time until a value is stable, in milliseconds (exclusive).
         #[arg(long)]
         median_ms: Option<f64>,
@@ -91,12 +94,13 @@ pub fn main() -> ExitCode {
             latency_ms,
             messages,
             messages_below,
+            least_operations,
             median_ms,
             max_ms,
             command,
             result_file,
         }) => {
-            let bounds = Bounds { messages, messages_below, median_ms, max_ms };
+            let bounds = Bounds { messages, messages_below, least_operations, median_ms, max_ms };
             let latency = latency_ms.map(Duration::from_millis);
             report(
                 &folder,

@@ -29,6 +29,9 @@ pub struct Bounds {
     pub messages: Option<f64>,
     /// The limit on server messages per operation (exclusive).
     pub messages_below: Option<f64>,
+    /// The messages of a run with fewer operations are divided by this number. A busy machine completes fewer, and
+    /// they then share fewer messages.
+    pub least_operations: u64,
     /// The median of the time until a value is stable must be below this, in milliseconds.
     pub median_ms: Option<f64>,
     /// The longest time until a value is stable must be below this.
@@ -173,10 +176,15 @@ impl Report {
     /// The bounds that were configured for the run.
     fn bounds(&self) -> Vec<Bound> {
         let stable = self.values.as_ref().and_then(|v| v.latency);
-        let Bounds { messages, messages_below, median_ms, max_ms } = self.settings.bounds;
+        let Bounds { messages, messages_below, least_operations, median_ms, max_ms } = self.settings.bounds;
+        let is_slow = self.operations < least_operations;
+        let name = if is_slow { "messages per expected op" } else { "messages per op" };
+        let share = if is_slow { self.operations as f64 / least_operations as f64 } else { 1.0 };
+        let per_operation = self.messages_per_operation.map(|messages| messages * share);
+
         let bounds = [
-            ("messages per op", messages, false, self.messages_per_operation),
-            ("messages per op", messages_below, true, self.messages_per_operation),
+            (name, messages, false, per_operation),
+            (name, messages_below, true, per_operation),
             ("p50 (ms)", median_ms, true, stable.map(|q| q[0])),
             ("max (ms)", max_ms, true, stable.map(|q| q[3])),
         ];

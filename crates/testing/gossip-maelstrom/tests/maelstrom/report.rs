@@ -105,6 +105,10 @@ fn only_the_inclusive_bound_accepts_its_limit() {
         (Bounds { messages: Some(0.74), ..none }, Validity::False),
         (Bounds { messages_below: Some(0.76), ..none }, Validity::True),
         (Bounds { messages_below: Some(0.75), ..none }, Validity::False),
+        // The run has three messages and four operations.
+        (Bounds { messages: Some(0.5), least_operations: 6, ..none }, Validity::True),
+        (Bounds { messages: Some(0.5), least_operations: 5, ..none }, Validity::False),
+        (Bounds { messages: Some(0.75), least_operations: 2, ..none }, Validity::True),
         (Bounds { median_ms: Some(387.0), max_ms: Some(572.0), ..none }, Validity::True),
         (Bounds { median_ms: Some(386.0), ..none }, Validity::False),
         (Bounds { max_ms: Some(571.0), ..none }, Validity::False),
