@@ -213,6 +213,9 @@ impl Pool {
         F: Future<Output = ()> + Send + 'static,
     {
         let mut state = self.lock();
+        // On a narrow link, a probe would take seconds. The calls would meanwhile avoid a leader that serves them.
+        state.silent.remove(&connection.address);
+
         let ends_outage = std::mem::take(&mut state.switches) > 0;
         if state.follower.0.as_ptr() != Arc::as_ptr(connection) || ends_outage && state.is_follower_searching {
             let _entered = self.background.get().map(Handle::enter);

@@ -180,6 +180,14 @@ async fn server_behind_firewall(reset: Arc<Notify>) -> String {
 }
 
 #[tokio::test]
+async fn a_node_that_serves_a_call_is_no_longer_avoided() {
+    let pool = pool(&["a:1", "b:1"]).unwrap();
+    pool.is_silent("a:1");
+    pool.note_served(&pool.connection("a:1").unwrap(), || async {});
+    assert_eq!(pool.choose(Direction::Stay).address, "a:1");
+}
+
+#[tokio::test]
 async fn the_end_of_an_outage_restarts_only_a_follower_that_has_lost_its_node() {
     let pool = pool(&["a:1"]).unwrap();
     let connection = pool.connection("a:1").unwrap();
