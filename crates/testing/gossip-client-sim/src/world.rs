@@ -14,6 +14,7 @@ pub(crate) mod rare;
 pub(crate) mod recovery;
 pub(crate) mod rules;
 pub(crate) mod sockets;
+pub(crate) mod stale_views;
 pub(crate) mod stress;
 pub(crate) mod telemetry;
 pub(crate) mod time;

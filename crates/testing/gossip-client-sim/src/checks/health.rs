@@ -52,7 +52,20 @@ impl Moment<'_> {
 
     /// Whether this host can use the node. A forwarding node connects to the leader like a client.
     pub(super) fn reaches(&self, host: Host, node: usize) -> bool {
-        self.connects(host, Host::Node(node)) && !self.machine(node).is_flooded
+        let is_unknown = matches!(host, Host::Worker(_)) && !self.can_find(host, node);
+        self.connects(host, Host::Node(node))
+            && !self.machine(node).is_flooded
+            && !Exemption::UnknownMember.applies(is_unknown)
+    }
+
+    /// Whether a client knows this node, or another one that can redirect it.
+    fn can_find(&self, client: Host, node: usize) -> bool {
+        let redirects = |known: &usize| {
+            self.machine(*known).is_ready
+                && self.is_intact(&[*known, node])
+                && self.connects(client, Host::Node(*known))
+        };
+        self.step.known_to_clients.as_ref().is_none_or(|known| known.contains(&node) || known.iter().any(redirects))
     }
 
     /// Whether every node that has no fault itself must have recovered from those of the others.

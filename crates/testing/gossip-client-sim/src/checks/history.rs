@@ -18,6 +18,7 @@ use crate::world::log::Attempts;
 use crate::world::nodes;
 use crate::world::rules::Rule;
 use crate::world::time::{Millis, nanos};
+use crate::world::timeline::Step;
 
 fn number(number: u64) -> Value {
     Value::Int(number as i64)
@@ -34,7 +35,7 @@ struct Builder {
 
 /// Adds the workers' calls to `lines`.
 pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
-    let Evidence { record, log, fence_floor, .. } = evidence;
+    let Evidence { record, log, fence_floor, timeline, .. } = evidence;
     let mut builder = Builder { lines, ..Builder::default() };
     let successes = record.calls.iter().filter_map(|call| call.end.as_ref()).filter(|end| end.outcome.is_ok());
     let heard: BTreeSet<u64> = successes.filter_map(|end| Some(end.place?.effect_index)).collect();
@@ -43,7 +44,7 @@ pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
         let effect = Value::map([("index", number(*index)), ("clock", number(entry.stamp.0))]).with("shard", shard);
         builder.unheard.entry(entry.command.op_id).or_default().push(effect);
     }
-    record.calls.iter().for_each(|call| builder.add_call(call));
+    record.calls.iter().for_each(|call| builder.add_call(call, isolation(call, timeline)));
     for Attempts { command, received, .. } in unrecorded(evidence) {
         builder.invoke(received[0], command.op_id, &convert::request(command), 0);
     }
@@ -60,6 +61,19 @@ pub(super) fn build(evidence: &Evidence, lines: Vec<Line>) -> Vec<Line> {
     }
     history::number(&mut builder.lines);
     builder.lines
+}
+
+/// The time from the start of a call to the last step of it in which its worker reached no node.
+fn isolation(call: &Call, timeline: &[Step]) -> Millis {
+    let Some(end) = &call.end else { return 0 };
+    let is_isolated = |step: &&Step| {
+        let is_cut = |node| step.faulty_links.contains(&(Host::Worker(call.worker), Host::Node(node)));
+        (0..step.machines.len()).all(is_cut)
+    };
+
+    let later = &timeline[timeline.partition_point(|step| step.at < call.from)..];
+    let during = later.iter().take_while(|step| step.at <= end.at);
+    during.filter(is_isolated).last().map_or(0, |step| step.at - call.from)
 }
 
 /// The requests of the recorded tenant that belong to no call of a worker.
@@ -111,8 +125,9 @@ impl Builder {
         self.lines.push(line);
     }
 
-    fn add_call(&mut self, call: &Call) {
-        self.invoke(call.from, call.op_id, &call.request, call.wait);
+    /// A call does not count as pending while it asks to wait. Nor does it while its worker is isolated.
+    fn add_call(&mut self, call: &Call, isolation: Millis) {
+        self.invoke(call.from, call.op_id, &call.request, call.wait.max(isolation));
         let end = call.end.as_ref().filter(|end| !lacked_space(end));
         let Some(CallEnd { at, outcome, place, believed_until }) = end else { return };
         let f = call.request.mutation.name();

@@ -12,6 +12,7 @@ use crate::world::nodes::{self, Membership, Node};
 use crate::world::random::{chance, index, pick, sample, within};
 use crate::world::rare::{self, Occurrence};
 use crate::world::rules::{Excuse, Rule};
+use crate::world::stale_views::{STALE_VIEWS, StaleView};
 use crate::world::stress::Stress;
 use crate::world::time::{Millis, now, sleep, sleep_until, wait_for};
 
@@ -22,27 +23,14 @@ const IDLE_LIMIT: Millis = 4_000;
 pub(crate) struct Faults<'a> {
     shared: &'a Shared,
     nemesis: Nemesis<'a>,
-    stale_views: Vec<StaleView>,
-}
-
-/// The members before a step with a fault. Clients may not learn of others for a time.
-pub(crate) struct StaleView {
-    members: Vec<usize>,
-    from: Millis,
-    until: Millis,
-}
-
-impl StaleView {
-    pub(crate) fn now() -> Self {
-        StaleView { members: nodes::cluster(), from: now(), until: now() }
-    }
 }
 
 impl<'a> Faults<'a> {
     pub(crate) fn new(shared: &'a Shared, nemesis: Nemesis<'a>) -> Self {
         // A new client knows only the founders.
-        let first_view = StaleView { until: now() + Excuse::ClientRetry.amount(), ..StaleView::now() };
-        Faults { shared, nemesis, stale_views: vec![first_view] }
+        STALE_VIEWS.take();
+        StaleView::now().keep_for(Excuse::ClientRetry.amount());
+        Faults { shared, nemesis }
     }
 
     /// Runs a step, often beside a fault. Returns when both have ended.
@@ -77,16 +65,6 @@ impl<'a> Faults<'a> {
         }
         self.shared.is_idle.set(false);
         Ok(self.crash_and_start_majority(view).await?)
-    }
-
-    /// The manual asks the operator to let clients reconnect before the last node that they know is removed.
-    pub(crate) async fn await_clients_before_removing(&self, node: usize) {
-        let remaining = others(node);
-        for view in &self.stale_views {
-            if !view.members.iter().any(|member| remaining.contains(member)) {
-                sleep_until(view.until).await;
-            }
-        }
     }
 
     /// Any majority of the members can elect a leader.
@@ -128,13 +106,7 @@ impl<'a> Faults<'a> {
     pub(crate) async fn end_fault(&mut self, end: Action, view: StaleView) {
         let delay = if end == Action::StopClientFault { Excuse::ClientKeepalive } else { Excuse::ClientRetry };
         self.nemesis.step(end).await;
-
-        // A client that has not caught up after an earlier fault meets this one too.
-        let began = view.from;
-        self.stale_views.push(view);
-        for view in self.stale_views.iter_mut().filter(|view| view.until >= began) {
-            view.until = view.until.max(now() + delay.amount());
-        }
+        view.keep_for(delay.amount());
     }
 
     /// Stops one node while a step checks the others, and then starts it again.
@@ -144,6 +116,16 @@ impl<'a> Faults<'a> {
         check.await?;
         self.end_fault(Action::Start, view).await;
         Ok(())
+    }
+}
+
+/// The manual asks the operator to let clients reconnect before the last node that they know is removed.
+pub(crate) async fn await_clients_before_removing(node: usize) {
+    let remaining = others(node);
+    for view in STALE_VIEWS.with_borrow(Vec::clone) {
+        if !view.members.iter().any(|member| remaining.contains(member)) {
+            sleep_until(view.until).await;
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use gossip_client::OpId;
 use gossip_harness::schedule::{LinkFault, node_name};
 
-use super::faults::{Faults, StaleView, await_leader};
+use super::faults::{Faults, await_clients_before_removing, await_leader};
 use super::gossipctl;
 use super::machines::{OldFolders, running_old_node};
 use crate::nemesis::members::{others, retry, start_joining};
@@ -13,6 +13,7 @@ use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, Membership, Node};
 use crate::world::random::{chance, pick, sample, within};
 use crate::world::rules::{Excuse, Rule};
+use crate::world::stale_views::StaleView;
 use crate::world::time::{sleep, wait_for};
 
 const MOST_MEMBERS: usize = 5;
@@ -52,7 +53,7 @@ pub(super) async fn take_one(faults: &mut Faults<'_>, old_folders: &mut OldFolde
         Step::Shrink => {
             let target = if chance(70) { nodes::cluster().len() - 1 } else { 1 };
             while nodes::cluster().len() > target {
-                let node = pick_dispensable_member(faults).await;
+                let node = pick_dispensable_member().await;
                 faults.around_change(remove(node)).await?;
                 await_exit(node, old_folders).await?;
                 gossipctl::await_members().await?;
@@ -85,13 +86,13 @@ fn draw(old_folders: &OldFolders) -> Step {
 }
 
 /// Often a founder or the leader. Returns once the clients must know another member.
-async fn pick_dispensable_member(faults: &Faults<'_>) -> usize {
+async fn pick_dispensable_member() -> usize {
     let members = nodes::cluster();
     let is_founder = |node: &&usize| nodes::with(**node, |node| !node.flags.founders.is_empty());
     let founder = members.iter().find(is_founder).copied().filter(|_| chance(60));
     let node = founder.or(nodes::leader().filter(|_| chance(50))).unwrap_or_else(|| pick(&members));
 
-    faults.await_clients_before_removing(node).await;
+    await_clients_before_removing(node).await;
     node
 }
 
@@ -135,7 +136,7 @@ pub(crate) async fn await_exit(node: usize, old_folders: &mut OldFolders) -> Che
 
 /// Moves members to other machines while one is down. It may then know none of the other voters.
 async fn move_members(faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> Result<()> {
-    let absent = pick_dispensable_member(faults).await;
+    let absent = pick_dispensable_member().await;
     nodes::kill(absent);
     for node in sample(&others(absent), pick(&[1, 2, 2])) {
         grow().await?;
@@ -147,7 +148,7 @@ async fn move_members(faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> 
 
 /// A member gets an empty disk. It may start with its old flags before the operator replaces it.
 async fn lose_disk(faults: &mut Faults<'_>) -> Result<()> {
-    let node = pick_dispensable_member(faults).await;
+    let node = pick_dispensable_member().await;
     let wipe = || {
         nodes::kill(node);
         nodes::with(node, Node::replace_disk);

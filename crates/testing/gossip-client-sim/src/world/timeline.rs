@@ -4,6 +4,7 @@ use super::hosts::Host;
 use super::incidents::{INCIDENTS, Incident};
 use super::network::{LINK_FAULTS, Network};
 use super::nodes::{self, Membership};
+use super::stale_views::known_to_clients;
 use super::time::{Millis, NO_SKEW, NodeClock, is_paused, now};
 
 /// The membership and the injected faults of one machine.
@@ -41,6 +42,8 @@ pub(crate) struct Step {
     pub(crate) incidents: Vec<Incident>,
     /// The ready leader with the highest term.
     pub(crate) leader: Option<usize>,
+    /// The members that every client knows, if some may not know the others yet.
+    pub(crate) known_to_clients: Option<Vec<usize>>,
 }
 
 impl Step {
@@ -51,6 +54,7 @@ impl Step {
             faulty_links: network.faulty_links(),
             incidents: INCIDENTS.take(),
             leader: nodes::leader(),
+            known_to_clients: known_to_clients(),
         }
     }
 }

@@ -145,6 +145,13 @@ fn late_responses(rows: &mut Rows<'_>) {
         let from = run.delay_response(delay);
         run.cut(Host::Worker(WORKER), run.leader, from..from + 1_000);
     });
+    // The client knows only one follower, which can name the leader after a second.
+    rows.limit(Exemption::UnknownMember, rule, [3_950, 4_050], |run, delay| {
+        let from = run.delay_response(delay);
+        let known = run.followers[0];
+        run.steps(from..Millis::MAX).for_each(|step| step.known_to_clients = Some(vec![known]));
+        run.change(&[known], from..from + 1_000, |machine| machine.is_ready = false);
+    });
     // A node that only claims to lead hides no leader.
     rows.limit(Exemption::HiddenLeader, rule, [2_950, 3_050], |run, delay| {
         let from = run.delay_response(delay);

@@ -5,7 +5,7 @@ use gossip_harness::schedule::Action;
 
 use super::clients::isolate;
 use super::{Cluster, ONE_NODE, Rows, Setup, THREE_NODES, after, follower, pause};
-use crate::lifecycle::faults::{Faults, StaleView, await_leader};
+use crate::lifecycle::faults::{Faults, await_clients_before_removing, await_leader};
 use crate::lifecycle::founding::{check_restored, take_backup};
 use crate::lifecycle::machines::OldFolders;
 use crate::lifecycle::{gossipctl, steps};
@@ -13,6 +13,7 @@ use crate::nemesis::Nemesis;
 use crate::operator::{connect_workers, found_cluster};
 use crate::world::nodes;
 use crate::world::rules::{Excuse, Rule};
+use crate::world::stale_views::StaleView;
 use crate::world::time::{Millis, sleep};
 
 pub(super) fn add_rows(rows: &mut Rows<'_>) {
@@ -95,7 +96,7 @@ async fn move_cluster(cluster: &Cluster, end_of_fault: Action, next_fault: Milli
         sleep(next_fault).await;
         faults.end_fault(end_of_fault, view).await;
     }
-    faults.await_clients_before_removing(0).await;
+    await_clients_before_removing(0).await;
     steps::remove(0).await?;
     steps::await_exit(0, &mut OldFolders::default()).await?;
 
