@@ -290,7 +290,11 @@ impl Pool {
             Direction::To { leader, from } => {
                 let leader = bare(&leader).to_string();
                 forward = state.silent.contains_key(&leader);
-                state.unreachable_leader = forward.then(|| leader.clone());
+                let earlier = std::mem::replace(&mut state.unreachable_leader, forward.then(|| leader.clone()));
+                // The client's own link may have failed, so the first such hint is a reason to probe at once.
+                if let Some(silence) = state.silent.get_mut(&leader).filter(|_| earlier.as_ref() != Some(&leader)) {
+                    silence.look_at = Instant::now();
+                }
                 state.leave(&from, &self.endpoints);
                 if !forward {
                     state.favourite = leader;
@@ -320,9 +324,13 @@ impl Pool {
         self.lock().silent.entry(address.to_string()).or_insert(silence);
     }
 
-    /// Marks this address as responsive.
+    /// Marks this address as responsive. If it is the leader's, calls return to it without another redirect.
     pub(crate) fn answers(&self, address: &str) {
-        self.lock().silent.remove(address);
+        let mut state = self.lock();
+        state.silent.remove(address);
+        if let Some(leader) = state.unreachable_leader.take_if(|leader| leader == address) {
+            state.favourite = leader;
+        }
     }
 
     /// Adds a note to the error if the leader was unreachable.

@@ -188,6 +188,17 @@ async fn a_node_that_serves_a_call_is_no_longer_avoided() {
 }
 
 #[tokio::test]
+async fn a_silent_leader_is_probed_at_the_first_hint_and_used_once_it_responds() {
+    let pool = pool(&["a:1", "b:1", "c:1"]).unwrap();
+    let hint = || pool.choose(Direction::To { leader: "c:1".into(), from: "a:1".into() });
+    pool.is_silent("c:1");
+    assert_eq!(hint(), Choice { address: "b:1".into(), forward: true, look_at: vec!["c:1".into()] });
+
+    pool.answers("c:1");
+    assert_eq!(pool.choose(Direction::Stay).address, "c:1");
+}
+
+#[tokio::test]
 async fn the_end_of_an_outage_restarts_only_a_follower_that_has_lost_its_node() {
     let pool = pool(&["a:1"]).unwrap();
     let connection = pool.connection("a:1").unwrap();
