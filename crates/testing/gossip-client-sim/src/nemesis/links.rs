@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt;
 
 use crate::world::findings::Finding;
 use crate::world::hosts::Host;
+use crate::world::incidents::Incident;
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes::{self, FILE_LIMIT};
 use crate::world::random::{chance, pick, within};
@@ -47,6 +48,8 @@ impl Ending {
     }
 
     fn apply(self, from: Host, to: Host) {
+        // A fault that began in this step is not in the timeline yet, although its end may reset connections.
+        Incident::Stall(from, to, 0).record();
         match self {
             Ending::Retransmit => {}
             // The operator's stubs have no timeouts, and would wait for ever.
