@@ -226,6 +226,11 @@ impl Pool {
         }
     }
 
+    /// Records that the node at this address has committed a write itself. A timeout may have moved the calls away.
+    pub(crate) fn note_leader(&self, address: &String) {
+        self.lock().favourite.clone_from(address);
+    }
+
     /// Records that the follower has lost its node, and returns the addresses to try next.
     pub(crate) fn search_for_follower(&self) -> Vec<String> {
         self.lock().is_follower_searching = true;
