@@ -39,18 +39,20 @@ async fn an_unreachable_leader_is_tried_through_the_other_endpoints() {
     let pool = pool(&["a:1", "b:2", "c:3"]).unwrap();
     pool.is_silent("internal:1");
     let mut asked = Vec::new();
-    for _ in 0..3 {
+    for hint in 0..3 {
         let from = pool.choose(Direction::Stay).address;
         let Choice { address, forward, look_at } = pool.choose(to("internal:1", &from));
-        assert!(forward && look_at.is_empty());
+        assert!(forward);
+        assert_eq!(look_at.is_empty(), hint > 0, "only the first hint causes a probe at once");
         asked.push(address);
     }
     assert_eq!(asked, ["b:2", "c:3", "a:1"]);
 
-    tokio::time::advance(FIRST_PAUSE).await;
+    tokio::time::advance(2 * FIRST_PAUSE).await;
     assert_eq!(pool.choose(to("internal:1", "a:1")).look_at, ["internal:1"]);
     assert!(pool.choose(to("internal:1", "b:2")).look_at.is_empty(), "only one probe at a time");
     pool.answers("internal:1");
+    assert_eq!(pool.choose(Direction::Stay).address, "internal:1");
     let choice = pool.choose(to("internal:1", "c:3"));
     assert_eq!((&choice.address[..], choice.forward), ("internal:1", false));
 }
@@ -185,17 +187,6 @@ async fn a_node_that_serves_a_call_is_no_longer_avoided() {
     pool.is_silent("a:1");
     pool.note_served(&pool.connection("a:1").unwrap(), || async {});
     assert_eq!(pool.choose(Direction::Stay).address, "a:1");
-}
-
-#[tokio::test]
-async fn a_silent_leader_is_probed_at_the_first_hint_and_used_once_it_responds() {
-    let pool = pool(&["a:1", "b:1", "c:1"]).unwrap();
-    let hint = || pool.choose(Direction::To { leader: "c:1".into(), from: "a:1".into() });
-    pool.is_silent("c:1");
-    assert_eq!(hint(), Choice { address: "b:1".into(), forward: true, look_at: vec!["c:1".into()] });
-
-    pool.answers("c:1");
-    assert_eq!(pool.choose(Direction::Stay).address, "c:1");
 }
 
 #[tokio::test]
