@@ -12,7 +12,7 @@ use super::calls::{Caller, NEVER, call_timeout, write};
 use super::shared::Shared;
 use super::{locks, pool, reads};
 use crate::record::{DEADLINE, Effect, HoldEnd, SHARD_GUARD, Watch, guard_name};
-use crate::scenario::START;
+use crate::scenario::{Extra, START};
 use crate::world::hosts::Host;
 use crate::world::random::{chance, index, pick, within};
 use crate::world::time::{DriftingClock, Millis, duration, now, sleep, sleep_until, wait_for};
@@ -54,6 +54,9 @@ async fn work_in_cluster(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
         }
     };
     sleep_until(START).await;
+    // A client learns the members after its first call. A pause of the load could delay that until the founders are gone.
+    while shared.scenario.extra == Extra::Lifecycle && this.caller.client.status().await.is_err() {}
+
     futures::join!(
         operate,
         this.repeat(Worker::hold_guard),
