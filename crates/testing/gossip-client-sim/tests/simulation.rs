@@ -110,7 +110,7 @@ fn the_faults_of_a_clusters_life_are_found() {
         ("outsider-believed", "it exited"),
         ("change-commit-not-stored", "had no leader"),
     ] {
-        let output = Folder::new().run(1, &format!("sweep --lifecycle --seeds 25 --mutant {mutant}"));
+        let output = Folder::new().run(1, &format!("sweep --lifecycle --seeds 100 --mutant {mutant}"));
         assert!(output.contains(words), "{mutant}: {output}");
     }
 }

@@ -54,7 +54,7 @@ async fn work_in_cluster(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
         }
     };
     sleep_until(START).await;
-    // A client learns the members after its first call. A pause of the load could delay that until the founders are gone.
+    // A client learns the members after its first call. A paused load could make that call too late.
     while shared.scenario.extra == Extra::Lifecycle && this.caller.client.status().await.is_err() {}
 
     futures::join!(
