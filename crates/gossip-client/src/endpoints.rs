@@ -206,15 +206,21 @@ impl Pool {
         self.has_succeeded.store(true, Ordering::Relaxed);
     }
 
-    /// Records that the chosen node has served a call. `follow` replaces the task that follows the members, if the
-    /// connection has changed or an outage has interrupted that task.
-    pub(crate) fn note_served<F>(&self, connection: &Arc<Connection>, follow: impl FnOnce() -> F)
+    /// Records that the chosen node has served a call. It is known to be the leader if it committed a write itself.
+    ///
+    /// `follow` replaces the task that follows the members, if the connection has changed or an outage has interrupted
+    /// that task.
+    pub(crate) fn note_served<F>(&self, connection: &Arc<Connection>, is_leader: bool, follow: impl FnOnce() -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let mut state = self.lock();
         // On a narrow link, a probe would take seconds. The calls would meanwhile avoid a leader that serves them.
         state.silent.remove(&connection.address);
+        if is_leader {
+            // A timeout may have moved the calls away.
+            state.favourite.clone_from(&connection.address);
+        }
 
         let ends_outage = std::mem::take(&mut state.switches) > 0;
         if state.follower.0.as_ptr() != Arc::as_ptr(connection) || ends_outage && state.is_follower_searching {
@@ -226,13 +232,8 @@ impl Pool {
         }
     }
 
-    /// Records that the node at this address has committed a write itself. A timeout may have moved the calls away.
-    pub(crate) fn note_leader(&self, address: &String) {
-        self.lock().favourite.clone_from(address);
-    }
-
     /// Records that the follower has lost its node, and returns the addresses to try next.
-    pub(crate) fn search_for_follower(&self) -> Vec<String> {
+    pub(crate) fn start_follower_search(&self) -> Vec<String> {
         self.lock().is_follower_searching = true;
         self.known_addresses()
     }

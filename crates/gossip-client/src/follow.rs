@@ -39,7 +39,7 @@ impl Follower {
     pub(crate) async fn run(mut self, first: String) {
         sleep(START_DELAY).await;
         self.follow(&first).await;
-        while let Some(addresses) = self.pool.upgrade().map(|pool| pool.search_for_follower()) {
+        while let Some(addresses) = self.pool.upgrade().map(|pool| pool.start_follower_search()) {
             for address in &addresses {
                 self.follow(address).await;
             }

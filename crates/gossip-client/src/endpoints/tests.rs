@@ -99,7 +99,7 @@ async fn a_learned_address_is_used_only_after_the_endpoints_and_once_it_has_answ
     pool.confirm(&member, &cluster("ours", 1));
     assert_eq!(fail("a:1").0, member);
 
-    pool.note_served(&pool.connection(&member).unwrap(), || async {});
+    pool.note_served(&pool.connection(&member).unwrap(), false, || async {});
     assert_eq!(fail("member:1").0, "b:2", "the endpoints come first again");
     assert_eq!(fail("b:2").0, "a:1");
 }
@@ -185,7 +185,19 @@ async fn server_behind_firewall(reset: Arc<Notify>) -> String {
 async fn a_node_that_serves_a_call_is_no_longer_avoided() {
     let pool = pool(&["a:1", "b:1"]).unwrap();
     pool.is_silent("a:1");
-    pool.note_served(&pool.connection("a:1").unwrap(), || async {});
+    pool.note_served(&pool.connection("a:1").unwrap(), false, || async {});
+    assert_eq!(pool.choose(Direction::Stay).address, "a:1");
+}
+
+#[tokio::test]
+async fn calls_return_to_a_node_only_if_its_late_response_shows_that_it_leads() {
+    let pool = pool(&["a:1", "b:1"]).unwrap();
+    let slow = pool.connection("a:1").unwrap();
+    pool.choose(Direction::Away("a:1".into()));
+
+    pool.note_served(&slow, false, || async {});
+    assert_eq!(pool.choose(Direction::Stay).address, "b:1");
+    pool.note_served(&slow, true, || async {});
     assert_eq!(pool.choose(Direction::Stay).address, "a:1");
 }
 
@@ -195,7 +207,7 @@ async fn the_end_of_an_outage_restarts_only_a_follower_that_has_lost_its_node() 
     let connection = pool.connection("a:1").unwrap();
     let starts_follower = || {
         let mut has_started = false;
-        pool.note_served(&connection, || {
+        pool.note_served(&connection, false, || {
             has_started = true;
             async {}
         });
@@ -206,7 +218,7 @@ async fn the_end_of_an_outage_restarts_only_a_follower_that_has_lost_its_node() 
 
     fail();
     assert!(!starts_follower());
-    pool.search_for_follower();
+    pool.start_follower_search();
     assert!(!starts_follower(), "a node may serve calls, and never list its members");
     fail();
     assert!(starts_follower());
