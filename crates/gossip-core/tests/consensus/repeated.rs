@@ -1,10 +1,10 @@
 //! A membership change that is retried with its op id takes effect once, and returns the same response.
 
-use gossip_core::consensus::{Change, Config, Group, Input, Recovered, Refusal};
+use gossip_core::consensus::{Change, Config, Input, Refusal};
 use gossip_core::level::Level;
 
 use crate::SECOND;
-use crate::net::{List, Net, Reply};
+use crate::net::{Net, Reply};
 
 fn add(name: &str) -> Change {
     Change::AddNode { name: name.into(), address: format!("{name}:1") }
@@ -70,23 +70,4 @@ fn at_level_0_the_op_id_of_a_change_is_ignored() {
     });
     assert_eq!(tries[0], Reply::Changed(4));
     assert!(matches!(tries[1], Reply::Refused(Refusal::BadChange { field: "node", .. })), "{tries:?}");
-}
-
-/// A restored cluster numbers its nodes anew, and keeps the history of changes.
-#[test]
-fn a_restored_group_lists_only_its_own_removals() {
-    let mut net = risen();
-    let leader = net.await_leader();
-    let founders = net.group(leader).members().clone();
-    net.change_under(leader, 1, add("n4"));
-    net.run(SECOND);
-    net.change_under(leader, 2, remove("n4"));
-    net.run(SECOND);
-    assert_eq!(net.group(leader).removed_nodes().len(), 1);
-
-    let image = net.group(leader).image().unwrap();
-    let record = Group::successor_record(&founders, &image, List::default(), 2 * image.index).unwrap();
-    let mut restored = Net::new(0, 8, Config::default());
-    restored.add_host(1, Recovered { snapshot: Some(record), ..Recovered::default() });
-    assert_eq!(restored.group(1).removed_nodes(), []);
 }

@@ -131,6 +131,21 @@ async fn one_folder_is_enough_when_the_majority_is_lost() {
 }
 
 #[tokio::test]
+async fn a_removal_before_the_backup_can_be_repeated_but_is_not_listed() {
+    let lost = Cluster::start(1, &[]).await;
+    lost.client.add_node("gone", &free_addresses(1)[0]).await.unwrap();
+    retried(async || lost.client.remove_node("gone").await).await.unwrap();
+    assert_eq!(lost.client.view().await.unwrap().removed.len(), 1);
+    let file = lost.folder.path().join("backup");
+    back_up(&lost, &file);
+
+    let cluster = restored(&file, tempfile::tempdir().unwrap(), 1, &[]).await;
+    assert!(cluster.client.view().await.unwrap().removed.is_empty());
+    let repeated = gossipctl(cluster.client.endpoints(), &["remove", "gone"]);
+    assert!(String::from_utf8_lossy(&repeated.stdout).contains("gone was already removed"), "{repeated:?}");
+}
+
+#[tokio::test]
 async fn an_invalid_restore_fails_with_one_line_and_changes_nothing() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(3).await;
