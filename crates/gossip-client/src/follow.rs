@@ -39,6 +39,9 @@ impl Follower {
     pub(crate) async fn run(mut self, first: String) {
         sleep(START_DELAY).await;
         self.follow(&first).await;
+
+        // The calls have lost that node too. The first one that succeeds elsewhere replaces this task.
+        sleep(START_DELAY).await;
         while let Some(addresses) = self.pool.upgrade().map(|pool| pool.start_follower_search()) {
             for address in &addresses {
                 self.follow(address).await;
