@@ -12,7 +12,7 @@ use crate::world::hosts::Host;
 use crate::world::incidents::Incident;
 use crate::world::nodes::Membership;
 use crate::world::rules::{Excuse, Exemption};
-use crate::world::time::{Millis, TICK, duration, millis};
+use crate::world::time::{Millis, NO_SKEW, TICK, duration, millis};
 use crate::world::timeline::{Injected, Machine, Step};
 
 /// Some nodes, in ascending order.
@@ -84,6 +84,13 @@ impl Moment<'_> {
 
     fn sync_delay(&self, nodes: &[usize]) -> Millis {
         nodes.iter().map(|node| self.machine(*node).injected.sync_delay).max().unwrap_or(0)
+    }
+
+    /// The time that the members' slowest clock loses in this step.
+    fn lost_time(&self) -> Duration {
+        let slowest = self.members.iter().map(|node| self.machine(*node).skew.rate_ppm).min();
+        let lost_ppm = slowest.map_or(0, |rate| NO_SKEW.rate_ppm.saturating_sub(rate));
+        duration(TICK) * lost_ppm / NO_SKEW.rate_ppm
     }
 
     /// The bound of A2 for these nodes.
@@ -295,10 +302,13 @@ fn limit(bound: Bound, observer: Observer, majority: &Nodes, moments: &[Moment<'
     let is_recovering = !first.has_settled() && first.step.leader.is_none();
     let has_other_fault = |moment: &Moment<'_>| moment.may_transfer || !moment.is_intact(&moment.members);
 
-    bound.under(&Faults {
+    let under_faults = bound.under(&Faults {
         silent_nodes: (0..first.step.machines.len()).filter(is_silent).count(),
         may_elect: is_recovering || moments.iter().any(has_other_fault),
         disk_time: &disk_time,
         ..Faults::default()
-    })
+    });
+
+    let lost_time: Duration = moments.iter().map(Moment::lost_time).sum();
+    if Exemption::SlowClock.applies(bound == Bound::Wait) { under_faults + lost_time } else { under_faults }
 }

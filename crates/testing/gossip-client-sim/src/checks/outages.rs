@@ -9,7 +9,7 @@
 use super::health::{Health, Moment};
 use crate::world::hosts::{Host, WORKERS};
 use crate::world::rules::Exemption;
-use crate::world::time::Millis;
+use crate::world::time::{Millis, NO_SKEW};
 use crate::world::timeline::Step;
 
 /// The steps in which a condition did not hold, in order.
@@ -101,7 +101,7 @@ impl<'a> Conditions<'a> {
                 conditions.service[worker].record(at, is_served && !Exemption::NewFault.applies(has_new_fault));
                 *previous_usable = usable;
 
-                let is_timely = |node| !moment.machine(node).is_skewed && moment.connects(host, Host::Node(node));
+                let is_timely = |node| moment.machine(node).skew == NO_SKEW && moment.connects(host, Host::Node(node));
                 conditions.timely[worker].record(at, machines.clone().all(is_timely));
             }
 

@@ -220,6 +220,8 @@ pub(crate) enum Exemption {
     StoppingNode,
     /// A new lock is new data, so a call may be refused for lack of space.
     NewLockRefused,
+    /// A node notices by its own clock that it is behind, so a slow clock keeps its watchers there for longer.
+    SlowClock,
     /// A request says how long its caller has waited. It loses some of that time to a delay or a skewed clock.
     DelayedWaiter,
     /// The holder has asked that its lease remain until it expires.

@@ -1,11 +1,13 @@
 //! Records the injected faults of each step, and what the nodes report about themselves meanwhile.
 
+use gossip_harness::schedule::Skew;
+
 use super::hosts::Host;
 use super::incidents::{INCIDENTS, Incident};
 use super::network::{LINK_FAULTS, Network};
 use super::nodes::{self, Membership};
 use super::stale_views::known_to_clients;
-use super::time::{Millis, NO_SKEW, NodeClock, is_paused, now};
+use super::time::{Millis, NodeClock, is_paused, now};
 
 /// The membership and the injected faults of one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub(crate) struct Machine {
     pub(crate) injected: Injected,
     /// The faults that cannot cause an election.
     pub(crate) is_flooded: bool,
-    pub(crate) is_skewed: bool,
+    pub(crate) skew: Skew,
     pub(crate) is_low_on_space: bool,
     /// The node's own reports.
     pub(crate) is_ready: bool,
@@ -71,7 +73,7 @@ fn observe_machine(number: usize) -> Machine {
             sync_delay: node.longest_sync_delay(),
         },
         is_flooded: LINK_FAULTS.with_borrow(|faults| faults.flooded.contains(&number)),
-        is_skewed: NodeClock::with(number, |clock| clock.skew != NO_SKEW),
+        skew: NodeClock::with(number, |clock| clock.skew),
         is_low_on_space: node.is_low_on_space,
         is_ready,
         leads: node.gauge("gossip_raft_is_leader") == 1.0,

@@ -189,6 +189,11 @@ fn late_changes(rows: &mut Rows<'_>) {
         let from = run.delay_changes(delay);
         run.delay_syncs(&NODES, from, 100);
     });
+    rows.limit(Exemption::SlowClock, rule, [3_950, 4_050], |run, delay| {
+        let from = run.delay_changes(delay);
+        let follower = run.followers[0];
+        run.change(&[follower], from..Millis::MAX, |machine| machine.skew.rate_ppm = 750_000);
+    });
     rows.limit(Excuse::DeadConnection, rule, [5_950, 6_050], |run, delay| {
         let from = run.delay_changes(delay);
         run.add_incident(from, Incident::DeadConnection(Host::Worker(WORKER), Host::Node(run.leader)));

@@ -184,6 +184,6 @@ fn locks(rows: &mut Rows<'_>) {
     // The skew ends during the wait, or just before it.
     rows.limit(Exemption::DelayedWaiter, Rule::WaiterOvertaken, [0, 100], |run, earlier| {
         let from = run.add_earlier_waiter(1_000);
-        run.change(&NODES, 0..from + 50 - earlier, |machine| machine.is_skewed = true);
+        run.change(&NODES, 0..from + 50 - earlier, |machine| machine.skew.wall_ms = 1_000);
     });
 }
