@@ -91,6 +91,8 @@ pub struct Faults<'a> {
     pub transfer_time: Duration,
     /// By how much the nodes' election timeout exceeds the default.
     pub extra_election_timeout: Duration,
+    /// The time that a slow clock has lost at a node that is behind. The node keeps its watchers for that much longer.
+    pub lost_time: Duration,
 }
 
 impl Default for Faults<'_> {
@@ -102,6 +104,7 @@ impl Default for Faults<'_> {
             round_trip: Duration::ZERO,
             transfer_time: Duration::ZERO,
             extra_election_timeout: Duration::ZERO,
+            lost_time: Duration::ZERO,
         }
     }
 }
@@ -130,7 +133,8 @@ impl Bound {
         };
         let latency = faults.round_trip * (round_trips.amount() + of_election(Excuse::ElectionRoundTrips));
         let client_timeouts = Excuse::SilentNode.length() * faults.silent_nodes.saturating_sub(1) as u32;
+        let lost_time = if self == Bound::Wait { faults.lost_time } else { Duration::ZERO };
 
-        usual + (faults.disk_time)(syncs) + latency + faults.transfer_time + client_timeouts
+        usual + (faults.disk_time)(syncs) + latency + faults.transfer_time + client_timeouts + lost_time
     }
 }

@@ -86,9 +86,16 @@ impl Moment<'_> {
         nodes.iter().map(|node| self.machine(*node).injected.sync_delay).max().unwrap_or(0)
     }
 
-    /// The time that the members' slowest clock loses in this step.
-    fn lost_time(&self) -> Duration {
-        let slowest = self.members.iter().map(|node| self.machine(*node).skew.rate_ppm).min();
+    /// Whether the node is not in this majority, and a fault may keep it from following.
+    fn may_be_behind(&self, node: usize, majority: &Nodes) -> bool {
+        let is_cut_off = majority.iter().any(|peer| !self.connects(Host::Node(node), Host::Node(*peer)));
+        !majority.contains(&node) && (is_cut_off || self.sync_delay(&[node]) > 0)
+    }
+
+    /// The time that the slowest clock loses in this step, among the members that may be behind.
+    fn lost_time(&self, majority: &Nodes) -> Duration {
+        let behind = self.members.iter().filter(|node| self.may_be_behind(**node, majority));
+        let slowest = behind.map(|node| self.machine(*node).skew.rate_ppm).min();
         let lost_ppm = slowest.map_or(0, |rate| NO_SKEW.rate_ppm.saturating_sub(rate));
         duration(TICK) * lost_ppm / NO_SKEW.rate_ppm
     }
@@ -302,13 +309,15 @@ fn limit(bound: Bound, observer: Observer, majority: &Nodes, moments: &[Moment<'
     let is_recovering = !first.has_settled() && first.step.leader.is_none();
     let has_other_fault = |moment: &Moment<'_>| moment.may_transfer || !moment.is_intact(&moment.members);
 
-    let under_faults = bound.under(&Faults {
+    // A stub's node is in the majority.
+    let may_use_other_node = Exemption::SlowClock.applies(matches!(observer, Observer::Client(_)));
+    let lost_times = moments.iter().map(|moment| moment.lost_time(majority));
+
+    bound.under(&Faults {
         silent_nodes: (0..first.step.machines.len()).filter(is_silent).count(),
         may_elect: is_recovering || moments.iter().any(has_other_fault),
         disk_time: &disk_time,
+        lost_time: if may_use_other_node { lost_times.sum() } else { Duration::ZERO },
         ..Faults::default()
-    });
-
-    let lost_time: Duration = moments.iter().map(Moment::lost_time).sum();
-    if Exemption::SlowClock.applies(bound == Bound::Wait) { under_faults + lost_time } else { under_faults }
+    })
 }

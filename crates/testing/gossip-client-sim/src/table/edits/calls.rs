@@ -191,8 +191,14 @@ fn late_changes(rows: &mut Rows<'_>) {
     });
     rows.limit(Exemption::SlowClock, rule, [3_950, 4_050], |run, delay| {
         let from = run.delay_changes(delay);
-        let follower = run.followers[0];
-        run.change(&[follower], from..Millis::MAX, |machine| machine.skew.rate_ppm = 750_000);
+        let follower = [run.followers[0]];
+        run.change(&follower, from..Millis::MAX, |machine| machine.skew.rate_ppm = 750_000);
+        run.delay_syncs(&follower, from, 5_000);
+    });
+    // Slow clocks excuse nothing while no node is behind.
+    rows.limit(Bound::Wait, rule, [2_950, 3_050], |run, delay| {
+        let from = run.delay_changes(delay);
+        run.change(&NODES, from..Millis::MAX, |machine| machine.skew.rate_ppm = 750_000);
     });
     rows.limit(Excuse::DeadConnection, rule, [5_950, 6_050], |run, delay| {
         let from = run.delay_changes(delay);
