@@ -35,8 +35,10 @@ impl<M: StateMachine> Group<M> {
         let follows = || {
             let is_healthy = self.leader().is_some_and(|leader| self.was_confirmed_within(leader, self.max_delay()));
             // The leader knows only what this node has stored. After a change of the members, applying can take longer.
-            let required = self.readiness.required_index().max(1);
-            is_healthy && self.applied >= required && self.applied + MAX_LAG >= self.readiness.leader_commit
+            let has_old_entries = self.applied >= self.readiness.required_index();
+            // Only an entry of this term shows what earlier leaders have acknowledged.
+            let has_earlier_terms = self.raft.log().term(self.applied).is_ok_and(|term| term == self.raft.term());
+            is_healthy && has_old_entries && has_earlier_terms && self.applied + MAX_LAG >= self.readiness.leader_commit
         };
         !self.failed && !self.removed && !self.is_quarantined() && if self.leads() { leads() } else { follows() }
     }

@@ -84,6 +84,23 @@ fn a_follower_that_has_stored_old_entries_is_ready_only_once_it_has_applied_them
     assert_eq!(state(&net, follower), (true, Some(3)));
 }
 
+/// Until then, neither node knows what earlier leaders have acknowledged.
+#[test]
+fn a_follower_is_ready_only_once_it_has_applied_an_entry_of_its_new_leader() {
+    let (mut net, leader) = Net::settled(5, 6);
+    let successor = leader % 5 + 1;
+    let follower = successor % 5 + 1;
+    let others = (1..=5).filter(|id| ![successor, follower].contains(id));
+    net.delayed_data.extend(others.map(|to| ((successor, to), Vec::new())));
+    net.change(leader, Change::TransferLeader { to: Some(format!("n{successor}")) });
+    net.run(SECOND / 2);
+    assert_eq!((net.group(follower).leader(), state(&net, follower)), (Some(successor), (false, None)));
+
+    net.delayed_data.clear();
+    net.run(SECOND * 2);
+    assert_eq!(state(&net, follower), (true, Some(5)));
+}
+
 /// Cuts off a node that cannot campaign, which is how other nodes forget their leader. Then reconnects it.
 fn assert_forgets_leader_while_cut_off(net: &mut Net, id: u64, role: Role) {
     let (leader, timeout) = (net.leader(), Config::default().election_timeout());
