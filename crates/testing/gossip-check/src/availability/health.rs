@@ -90,12 +90,16 @@ impl<'a> Health<'a> {
 
     /// When the span's node was first seen to serve everything that was acknowledged before the fault ended.
     pub(crate) fn serves_again(&self, span: &Span<'a>) -> Option<i64> {
-        let needed = self.committed(span.to);
-        self.probes_after(span).iter().find(|probe| probe.index >= Some(needed)).map(|probe| probe.end)
+        self.first_serves(span, self.committed(span.to))
+    }
+
+    /// When the span's node was first seen to serve this log index, after the fault ended.
+    fn first_serves(&self, span: &Span<'a>, index: i64) -> Option<i64> {
+        self.probes_after(span).iter().find(|probe| probe.index >= Some(index)).map(|probe| probe.end)
     }
 
     /// From when the span's node counts towards a majority again. A node that was removed returns as a learner, and
-    /// votes only after the cluster has committed its promotion. The service's reports can only shorten that time.
+    /// votes only after it has applied its promotion. The service's reports can only shorten that time.
     pub(crate) fn votes_from(&self, span: &Span<'a>) -> i64 {
         if !span.has(&[Effect::RemovesNode]) {
             return span.to;
@@ -103,7 +107,9 @@ impl<'a> Health<'a> {
 
         let promoted = self.serves_again(span).unwrap_or(i64::MAX).saturating_add(nanos(Excuse::Promotion.length()));
         let later = self.committed.partition_point(|(time, _)| *time < promoted);
-        let observed = self.committed.get(later).map_or(i64::MAX, |(time, _)| *time);
+        // After a stall, the promotion is committed together with this write, and the node learns of both later.
+        let applied = |&(time, index): &(i64, i64)| Some(self.first_serves(span, index)?.max(time));
+        let observed = self.committed.get(later).and_then(applied).unwrap_or(i64::MAX);
 
         // Any fault may interrupt the transfer of the data, or the commit of the promotion.
         let latest = self.disturbed.end_of_gap(span.to, Allowance::Joining.nanos());

@@ -190,7 +190,8 @@ fn no_recovery_is_due_while_the_majority_needs_a_learner() {
     };
     let learner = || with(r#"shrink :value ["n2"]"#).nemesis(2_000, "grow").status(2_500, "n2", 0, r#""n1""#);
     assert!(!fails(learner()));
-    assert!(fails(learner().acknowledged(5_000)), "the cluster had time to promote it");
+    let promoted = learner().acknowledged(5_000).status(5_500, "n2", 5_000, r#""n1""#);
+    assert!(fails(promoted), "the cluster had time to promote it");
 }
 
 #[test]

@@ -88,8 +88,14 @@ fn healthy_majorities(rows: &mut Rows) {
     // Once n2 is killed, every majority needs the new node.
     let replaced = || Run::start().nemesis(2_000, "shrink :value [n1]").nemesis(3_000, "grow :value [n1]");
     let outage_without_n2 = |run: Run, kill| run.nemesis(kill, "kill :value [n2]").write(40_000, 44_000);
-    rows.limit(Excuse::Promotion, rule, [1_900, 2_100], |next_commit| {
-        outage_without_n2(replaced().poll(4_000, "n1", "").write(5_000, 4_000 + next_commit), 10_000)
+    let commit_after = |delay: i64| replaced().poll(4_000, "n1", "").write(5_000, 4_000 + delay);
+    rows.limit(Excuse::Promotion, rule, [1_900, 2_100], |delay| {
+        outage_without_n2(commit_after(delay).poll(7_000, "n1", ""), 10_000)
+    });
+    rows.limit(Excuse::Promotion, rule, [1, 0], |lag| {
+        let run = commit_after(2_100);
+        let polled = if lag > 0 { run.lagging(7_000, "n1", true) } else { run.poll(7_000, "n1", "") };
+        outage_without_n2(polled, 10_000)
     });
     rows.limit(Allowance::Joining, rule, [29_900, 30_100], |quiet| outage_without_n2(replaced(), 3_000 + quiet));
 }
