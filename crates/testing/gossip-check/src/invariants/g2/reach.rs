@@ -30,6 +30,8 @@ pub(super) struct Reachability<'a> {
     started: BTreeMap<Name<'a>, i64>,
     /// How much longer a sync takes on the slow disks, or 0.
     sync_delay: i64,
+    /// When the last fault of the disks ended.
+    disks_fast_since: i64,
     /// Until when slow disks can delay the start of each node.
     starting: BTreeMap<Name<'a>, i64>,
     /// Pairs with a working link in both directions.
@@ -52,6 +54,7 @@ impl<'a> Reachability<'a> {
             joining: BTreeSet::new(),
             started: BTreeMap::new(),
             sync_delay: 0,
+            disks_fast_since: 0,
             starting: BTreeMap::new(),
             direct: BTreeSet::new(),
             since: BTreeMap::new(),
@@ -64,7 +67,9 @@ impl<'a> Reachability<'a> {
 
     /// Applies a nemesis op that took effect at `now`.
     pub(super) fn take(&mut self, op: &'a Op, now: i64) {
-        if self.healthy_since.is_some_and(|since| now - since > self.bounds.healthy) {
+        // Slow disks also keep the log from reaching a new node.
+        let faultless_since = self.healthy_since.filter(|_| self.sync_delay == 0);
+        if faultless_since.is_some_and(|since| now - since.max(self.disks_fast_since) > self.bounds.healthy) {
             self.joining.clear();
         }
         self.track_disks(op, now);
@@ -112,7 +117,10 @@ impl<'a> Reachability<'a> {
             }
         } else if op.f == HEAL || stops(&op.f, &[Effect::SlowsSyncs]) {
             // A sync that is in progress outlasts the fault.
-            let last_sync_ends = now + std::mem::take(&mut self.sync_delay);
+            let last_sync_ends = now + self.sync_delay;
+            if std::mem::take(&mut self.sync_delay) > 0 {
+                self.disks_fast_since = last_sync_ends;
+            }
             self.starting.values_mut().for_each(|until| *until = last_sync_ends.min(*until));
         }
     }

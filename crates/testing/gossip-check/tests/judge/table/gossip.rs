@@ -73,6 +73,14 @@ fn speed(rows: &mut Rows) {
             .nemesis(6_000, "pause :value [n3]")
             .nemesis(7_000, &format!("{repair} :value [n1]"))
     });
+    rows.limit(Exemption::UnlistedNode, rule, [8_000, 2_000], |reset| {
+        unseen_entry(30_000)
+            .nemesis(500, "shrink :value [n1]")
+            .nemesis(1_000, "grow :value [n1]")
+            .nemesis(1_500, "slow-disk :value {:nodes [n2 n3] :ms 700}")
+            .nemesis(reset, "reset-disk")
+            .nemesis(9_000, "pause :value [n3]")
+    });
 }
 
 fn contents(rows: &mut Rows) {
