@@ -130,10 +130,11 @@ async fn a_watch_of_a_quiet_run_survives_restarts_that_are_further_apart_than_it
     let started = time::Instant::now();
     while !watch.is_finished() {
         assert!(started.elapsed() < HOUR, "the watch hangs");
-        // The node runs between these steps. One large step could end the deadline of a request that is under way.
         time::pause();
-        time::advance(Duration::from_millis(20)).await;
+        time::advance(Duration::from_millis(100)).await;
         time::resume();
+        // The node and the kernel need real time, or the deadline of a request that is under way would end.
+        time::sleep(Duration::from_millis(1)).await;
     }
     assert!(started.elapsed() > 2 * LONG);
     assert_eq!(watch.await.unwrap(), [1, 2, 3]);
