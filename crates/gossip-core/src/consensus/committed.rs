@@ -49,7 +49,11 @@ impl Committed {
     /// Whether there are entries to apply. `unsynced` is the oldest write that is not durable yet.
     pub(super) fn is_ready(&self, unsynced: Option<Ticket>) -> bool {
         let is_waiting = self.awaited.zip(unsynced).is_some_and(|(awaited, unsynced)| unsynced <= awaited);
-        !self.held.is_empty() && !is_waiting
+        self.holds_entries() && !is_waiting
+    }
+
+    pub(super) fn holds_entries(&self) -> bool {
+        !self.held.is_empty()
     }
 
     pub(super) fn take(&mut self) -> Vec<Entry> {

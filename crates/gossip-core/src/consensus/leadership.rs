@@ -138,7 +138,10 @@ impl Leadership {
         self.peers.expire(view, self.settings.election_timeout);
         self.timer.update(view, &self.peers, self.syncs.is_writing());
         if view.leads() {
-            self.takeover.record_delay(self.commits.delay(view, &self.peers), view.now);
+            let of_entry = self.commits.delay(view, &self.peers);
+            let of_sync =
+                view.holds_entries.then(|| Delay { time: self.syncs.longest(view.now), cause: Cause::SlowDisk });
+            self.takeover.record_delay(of_entry.max(of_sync.unwrap_or_default()), view.now);
             return None;
         }
         let is_heard =

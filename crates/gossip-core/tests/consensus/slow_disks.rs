@@ -202,6 +202,21 @@ fn leadership_is_stable_when_all_disks_are_slow() {
     assert_eq!(net.leader(), Some(leader));
 }
 
+/// A change of the members needs a further sync after its commit, and no entry is pending meanwhile.
+#[test]
+fn a_leader_that_cannot_apply_a_change_is_replaced_unless_the_others_are_as_slow() {
+    for (own, others) in [(3_600_000, 0), (700, 700), (2_000, 2_000), (4_500, 3_000)] {
+        let (mut net, leader) = cluster(3, 30, SECOND / 5);
+        let terms = net.leaders.len();
+        net.change(leader, Change::MoveNode { node: leader % 3 + 1, address: "x:1".into() });
+        net.slow_disks = (1..=3).map(|id| (id, if id == leader { own } else { others })).collect();
+
+        let is_hung = others == 0;
+        net.run(if is_hung { SECOND * 3 / 2 } else { SECOND * 20 });
+        assert_eq!(net.leaders.len(), terms + usize::from(is_hung), "{own} ms and {others} ms");
+    }
+}
+
 /// The leader keeps its quorum through one follower, which therefore refuses to vote for the other.
 #[test]
 fn a_leader_with_a_hung_disk_is_replaced_although_it_reaches_only_one_follower() {

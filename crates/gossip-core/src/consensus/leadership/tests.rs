@@ -35,6 +35,7 @@ impl Node {
             log_end: (1, 5),
             persisted: 5,
             committed: 5,
+            holds_entries: false,
         };
         let mut node = Node { policy: Leadership::new(settings, 1, now), contacts: Contacts::NONE, view };
         node.observe(Observation::Tick);

@@ -127,6 +127,8 @@ pub(crate) struct View<'a> {
     pub(crate) log_end: (u64, u64),
     pub(crate) persisted: u64,
     pub(crate) committed: u64,
+    /// Whether committed entries wait for a further sync, because one of them changes the members.
+    pub(crate) holds_entries: bool,
 }
 
 impl View<'_> {
