@@ -295,7 +295,11 @@ impl Window {
                 self.shrink(sent, now);
             }
         }
-        self.classes[call.class as usize].probes.get_or_insert_default();
+
+        // Otherwise, less urgent calls would fill the window and the link while this class waits.
+        for calls in &mut self.classes[call.class as usize..] {
+            calls.probes.get_or_insert_default();
+        }
     }
 
     /// Frees the slot of a call that has reached a node. A rejection slows only its own group.

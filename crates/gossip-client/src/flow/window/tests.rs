@@ -132,6 +132,23 @@ fn an_outage_limits_the_retries_of_writes_but_not_their_first_attempts() {
 }
 
 #[test]
+fn writes_do_not_take_the_places_of_renewals_that_have_timed_out() {
+    let mut window = Window::default();
+    let now = Instant::now();
+    add(&mut window, Class::Write, 100);
+    let writes = admit_all(&mut window, now);
+    add(&mut window, Class::Renewal, INITIAL_LIMIT);
+    let renewals = admit_all(&mut window, now);
+    writes.into_iter().for_each(|write| window.requeue(write));
+
+    for renewal in renewals {
+        window.failed(renewal, now);
+        window.requeue(renewal);
+    }
+    assert_eq!(admit_all(&mut window, now).len(), 2 * PROBES);
+}
+
+#[test]
 fn a_rejected_tenant_keeps_few_calls_trying_and_delays_no_other() {
     let mut window = Window::default();
     let now = Instant::now();
