@@ -131,7 +131,9 @@ impl Scenario {
         // The contract load expects each node to respond itself.
         let forwards = random.chance(50) && extra != Contract;
 
-        let stresses = stress::draw(seed);
+        // The model of the contract load expects room for new data.
+        let mut stresses = stress::draw(seed);
+        stresses.retain(|stress| *stress != Stress::FullDisks || extra != Contract);
         let pause_start = START + random.between(1_000, planned_length / 2);
         let pause = pause_start..pause_start + random.between(1_000, planned_length / 2);
         // Disks that were low on space may still refuse the experiment's run.
