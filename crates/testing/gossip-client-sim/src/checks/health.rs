@@ -309,12 +309,22 @@ fn limit(bound: Bound, observer: Observer, majority: &Nodes, moments: &[Moment<'
     let is_recovering = !first.has_settled() && first.step.leader.is_none();
     let has_other_fault = |moment: &Moment<'_>| moment.may_transfer || !moment.is_intact(&moment.members);
 
+    // A node that runs briefly between two pauses answers a watcher's probe, so the watcher starts to wait again.
+    let further_pauses = |node: usize| {
+        let is_paused = |moment: &Moment<'_>| moment.machine(node).injected.is_paused;
+        let periods = moments.chunk_by(|a, b| is_paused(a) == is_paused(b));
+        periods.filter(|period| is_paused(&period[0])).count().saturating_sub(1)
+    };
+    let may_hold_watcher = |node: &usize| Exemption::RepeatedPause.applies(bound == Bound::Wait && is_silent(node));
+    let nodes = 0..first.step.machines.len();
+    let repeated_pauses: usize = nodes.clone().filter(may_hold_watcher).map(further_pauses).sum();
+
     // A stub's node is in the majority.
     let may_use_other_node = Exemption::SlowClock.applies(matches!(observer, Observer::Client(_)));
     let lost_times = moments.iter().map(|moment| moment.lost_time(majority));
 
     bound.under(&Faults {
-        silent_nodes: (0..first.step.machines.len()).filter(is_silent).count(),
+        silent_nodes: nodes.filter(is_silent).count() + repeated_pauses,
         may_elect: is_recovering || moments.iter().any(has_other_fault),
         disk_time: &disk_time,
         lost_time: if may_use_other_node { lost_times.sum() } else { Duration::ZERO },

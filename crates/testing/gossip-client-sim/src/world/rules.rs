@@ -222,6 +222,8 @@ pub(crate) enum Exemption {
     NewLockRefused,
     /// A node notices by its own clock that it is behind, so a slow clock keeps its watchers there for longer.
     SlowClock,
+    /// A watcher must notice each pause of its node anew.
+    RepeatedPause,
     /// A request says how long its caller has waited. It loses some of that time to a delay or a skewed clock.
     DelayedWaiter,
     /// The holder has asked that its lease remain until it expires.

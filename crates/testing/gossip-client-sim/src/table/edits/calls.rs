@@ -195,6 +195,13 @@ fn late_changes(rows: &mut Rows<'_>) {
         run.change(&follower, from..Millis::MAX, |machine| machine.skew.rate_ppm = 750_000);
         run.delay_syncs(&follower, from, 5_000);
     });
+    rows.limit(Exemption::RepeatedPause, rule, [3_950, 4_050], |run, delay| {
+        let from = run.delay_changes(delay);
+        let follower = [run.followers[0]];
+        for pause in [from..from + 1_500, from + 1_600..Millis::MAX] {
+            run.change(&follower, pause, |machine| machine.injected.is_paused = true);
+        }
+    });
     // Slow clocks excuse nothing while no node is behind.
     rows.limit(Bound::Wait, rule, [2_950, 3_050], |run, delay| {
         let from = run.delay_changes(delay);
