@@ -171,12 +171,12 @@ impl<'a> Budget<'a> {
 
     fn pause_after_transient(&mut self, error: &Error) -> Duration {
         let Backoff { retries, redirects, last_pause } = &mut self.backoff;
-        let is_redirect = error.again() == Again::AtLeader;
+        let is_redirect = error.again() == Again::AtLeader && error.leader_address().is_some();
         *retries = retries.saturating_add(1);
         *redirects = redirects.saturating_add(is_redirect.into());
 
         // Follow a redirect immediately, but only twice: two nodes may point at each other.
-        if is_redirect && error.leader_address().is_some() && *redirects <= 2 {
+        if is_redirect && *redirects <= 2 {
             return Duration::ZERO;
         }
 

@@ -192,6 +192,15 @@ async fn circular_redirects_back_off() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_redirect_after_an_election_is_followed_at_once() {
+    let begun = Instant::now();
+    let no_leader = || Err(refusal("NOT_LEADER", true));
+    let (result, _) = run(POLICY, vec![no_leader(), no_leader(), Err(hint("b:1")), Ok(1)]).await;
+    assert_eq!(result, Ok(1));
+    assert!(begun.elapsed() <= FIRST_PAUSE * 4, "{:?}: expected only 1 + 2 pauses", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stopping_node_can_redirect_but_not_to_itself() {
     let stopping = Error { reason: "STOPPING".into(), ..hint("b:1") };
     let (result, directions) = run(POLICY, vec![Err(stopping), Err(hint("n")), Ok(1)]).await;
