@@ -1,5 +1,7 @@
 //! Node selection and the connection pool.
 
+mod failing;
+
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 
+use self::failing::Failing;
 use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
@@ -67,6 +70,8 @@ struct State {
     silent: HashMap<String, Unresponsive>,
     /// The address in the last leader hint, if it was unresponsive then.
     unreachable_leader: Option<String>,
+    /// Which node sent the last leader hint, and when.
+    hinted_by: Option<(String, Instant)>,
     /// The endpoints whose node recently could not serve.
     failing: HashMap<String, Failing>,
     /// How many times the client has switched away from an address.
@@ -89,38 +94,6 @@ struct State {
 struct Unresponsive {
     look_at: Instant,
     pause: Duration,
-}
-
-/// When to replace the connection to an endpoint whose node cannot serve.
-#[derive(Clone, Copy, Debug)]
-struct Failing {
-    last_failure: Instant,
-    reconnect_at: Instant,
-    pause: Duration,
-}
-
-impl Failing {
-    /// The pause between new connections doubles up to this limit, so that handshakes do not add to an overload.
-    const LONGEST_PAUSE: Duration = Duration::from_secs(4);
-
-    fn new(tolerance: Duration) -> Self {
-        let now = Instant::now();
-        Failing { last_failure: now, reconnect_at: now + tolerance, pause: FIRST_PAUSE }
-    }
-
-    /// Records a failure, and returns whether a new connection is due.
-    fn is_due(&mut self, tolerance: Duration) -> bool {
-        if self.last_failure.elapsed() > Self::LONGEST_PAUSE {
-            *self = Failing::new(tolerance);
-        }
-        self.last_failure = Instant::now();
-        let is_due = self.reconnect_at <= self.last_failure;
-        if is_due {
-            self.pause = (self.pause * 2).min(Self::LONGEST_PAUSE);
-            self.reconnect_at = self.last_failure + self.pause;
-        }
-        is_due
-    }
 }
 
 /// How long a runtime shutdown may wait for the leases of dropped guards to be released, in total
@@ -156,6 +129,7 @@ impl Pool {
             channels: HashMap::new(),
             silent: HashMap::new(),
             unreachable_leader: None,
+            hinted_by: None,
             failing: HashMap::new(),
             turns: 0,
             left: HashMap::new(),
@@ -292,6 +266,7 @@ impl Pool {
                 let silent = state.favourite.clone();
                 state.leave(&silent, &self.endpoints);
             }
+            Direction::Stay if state.would_redirect_to_silent_leader() => forward = true,
             Direction::Stay => return Choice { address: state.favourite.clone(), forward, look_at: Vec::new() },
             Direction::To { leader, from } => {
                 let leader = bare(&leader).to_string();
@@ -305,6 +280,7 @@ impl Pool {
                 if !forward {
                     state.favourite = leader;
                 }
+                state.hinted_by = Some((from, Instant::now()));
             }
             Direction::Away(failed) => {
                 // The node that was asked to forward may be isolated, so the next one is asked too.
@@ -446,6 +422,14 @@ impl State {
                 self.favourite.clone_from(next);
             }
         }
+    }
+
+    /// Whether the client is still at the node that has just named an unresponsive leader. An older hint does not
+    /// count, because that node may lead by now, or another endpoint may respond again.
+    fn would_redirect_to_silent_leader(&self) -> bool {
+        let is_leader_silent = self.unreachable_leader.as_ref().is_some_and(|leader| self.silent.contains_key(leader));
+        let recent = self.hinted_by.as_ref().filter(|(_, at)| at.elapsed() < LONGEST_PAUSE);
+        is_leader_silent && recent.is_some_and(|(from, _)| *from == self.favourite)
     }
 
     /// Whether no endpoint responds, or each has had a turn since the last success.

@@ -157,6 +157,19 @@ fn every_follower_is_asked_to_forward_while_the_leader_is_unreachable() {
     assert_eq!(ask(away("follower:2")), ("leader:1".into(), false));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_just_named_an_unreachable_leader_is_asked_to_forward_at_once() {
+    let pool = pool(&["leader:1", "follower:2"]).unwrap();
+    pool.is_silent("leader:1");
+    assert!(!pool.choose(Direction::Stay).forward);
+
+    pool.choose(to("leader:1", "follower:2"));
+    assert!(pool.choose(Direction::Stay).forward);
+
+    tokio::time::advance(LONGEST_PAUSE).await;
+    assert!(!pool.choose(Direction::Stay).forward, "that node may lead by now");
+}
+
 /// Starts a server behind a firewall. The connections that are open at a `reset` stay silent afterwards.
 async fn server_behind_firewall(reset: Arc<Notify>) -> String {
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
