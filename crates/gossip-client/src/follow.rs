@@ -43,7 +43,9 @@ impl Follower {
         // The calls have lost that node too. The first one that succeeds elsewhere replaces this task.
         sleep(START_DELAY).await;
         while let Some(addresses) = self.pool.upgrade().map(|pool| pool.start_follower_search()) {
-            for address in &addresses {
+            // A redirect may have led to the first node, and the client may not know it as a member yet.
+            let redirected = Some(&first).filter(|first| !addresses.contains(first));
+            for address in addresses.iter().chain(redirected) {
                 self.follow(address).await;
             }
             self.wait().await;
