@@ -76,7 +76,11 @@ impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
         if error.again() == Again::No {
             // At a slow node, a later attempt may have to wait for this one's commit and then for its own.
             let grace = (dequeued.elapsed() * 2).max(LEAST_GRACE);
-            self.rejection.get_or_insert((error.clone(), Instant::now() + grace));
+            let until = Instant::now() + grace;
+
+            // A quicker rejection shows that an earlier one was late for another reason, such as a pause.
+            let (_, earliest) = self.rejection.get_or_insert((error.clone(), until));
+            *earliest = until.min(*earliest);
         }
     }
 

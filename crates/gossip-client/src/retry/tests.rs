@@ -201,6 +201,18 @@ async fn the_first_redirect_after_an_election_is_followed_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_quickest_rejection_decides_how_long_other_attempts_are_awaited() {
+    let mut overdue = Overdue::<Response>::new(POLICY.call_timeout);
+    let sent_to_paused_node = Instant::now();
+    sleep(Duration::from_secs(2)).await;
+
+    overdue.record(sent_to_paused_node, &refusal("LEASE_HELD", true), None);
+    overdue.record(Instant::now(), &refusal("LEASE_HELD", true), None);
+    let (_, until) = overdue.rejection().unwrap();
+    assert_eq!(*until - Instant::now(), Duration::from_millis(100));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stopping_node_can_redirect_but_not_to_itself() {
     let stopping = Error { reason: "STOPPING".into(), ..hint("b:1") };
     let (result, directions) = run(POLICY, vec![Err(stopping), Err(hint("n")), Ok(1)]).await;
