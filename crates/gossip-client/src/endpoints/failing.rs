@@ -15,7 +15,7 @@ pub(super) struct Failing {
 
 impl Failing {
     /// The pause between new connections doubles up to this limit, so that handshakes do not add to an overload.
-    const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+    pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(4);
 
     pub(super) fn new(tolerance: Duration) -> Self {
         let now = Instant::now();
