@@ -17,6 +17,13 @@ pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn()
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
+
+        // This comes first. The leader's ticks fall due at the same instants, so a later sample would often count one.
+        let (mutations, reads) = core.held();
+        for (kind, bytes) in [("arriving", arriving.used()), ("mutations", mutations), ("reads", reads)] {
+            gauge!("gossip_requests_bytes", "kind" => kind).set(bytes as f64);
+        }
+
         let Some(page) = core.status().await else { return };
         let Some(pools) = PoolTotals::read(&core, Stamp(page.status.stamp)).await else { return };
         set(&page);
@@ -24,10 +31,6 @@ pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn()
         gauge!("gossip_failing_items").set(pools.failing as f64);
         let oldest_cursor = Duration::from_millis(core.longest_stall().await.unwrap_or(0));
         gauge!("gossip_oldest_cursor_seconds").set(oldest_cursor.as_secs_f64());
-        let (mutations, reads) = core.held();
-        for (kind, bytes) in [("arriving", arriving.used()), ("mutations", mutations), ("reads", reads)] {
-            gauge!("gossip_requests_bytes", "kind" => kind).set(bytes as f64);
-        }
         gauge!("gossip_store_bytes").set(store_bytes() as f64);
     }
 }
