@@ -113,11 +113,6 @@ fn is_removed(core: &Handle, id: u64) -> bool {
     core.members().borrow().was_removed(id)
 }
 
-/// Whether this id was not assigned yet. A node without a snapshot has no member list, and cannot tell.
-fn is_unknown(members: &Members, id: u64) -> bool {
-    !members.nodes.is_empty() && id >= members.next_id
-}
-
 fn is_voter(members: &Members, id: u64) -> bool {
     members.nodes.iter().any(|member| member.id == id && member.voter)
 }

@@ -104,7 +104,7 @@ fn is_believed(detail: &ErrorDetail, Session { local, identity_file, peer, core 
     let life = detail.metadata.get(LIFE).and_then(|life| life.parse().ok());
     let Ok(recorded) = life.map_or(Ok(Some(())), |life| identity_file.knows(peer.id, life)) else { return false };
 
-    // A node without a snapshot knows only the members that admitted it.
+    // A node without a snapshot has recorded only the leaders that it followed.
     let members = core.members().borrow().clone();
     let may_vote = members.nodes.is_empty() || is_voter(&members, peer.id);
     // A peer that notices a rollback knows this very folder, so it belongs to this cluster.

@@ -10,7 +10,7 @@ use gossip_proto::v1;
 use tonic::Status;
 
 use super::alive::{OpenStreams, Restart};
-use super::{LIFE, Local, SET_BACK, is_removed, is_unknown, is_voter};
+use super::{LIFE, Local, SET_BACK, is_removed, is_voter};
 use crate::cluster::founding::is_restored;
 use crate::cluster::levels;
 use crate::driver::{self, Handle};
@@ -59,7 +59,7 @@ impl Roster {
         }
 
         // An unknown node may be of an earlier cluster. Its record would keep out the node that later gets this id.
-        let is_provisional = checks_newcomers && is_unknown(&self.core.members().borrow(), id);
+        let is_provisional = checks_newcomers && !self.is_known(id);
         let known = match known {
             Ok(known) if !dry_run && !is_provisional => self.remember(hello, known.is_some()).await?,
             Ok(_) => Ok(()),
@@ -86,6 +86,27 @@ impl Roster {
                 self.refusal("CLUSTER_MISMATCH", problem).into_status()
             }
         })
+    }
+
+    /// Whether this node has seen the id assigned, or follows that node. It has no member list until its first snapshot.
+    pub(super) fn is_known(&self, id: u64) -> bool {
+        let is_leader = *self.core.other_leader().borrow() == Some(id);
+        let members = self.core.members();
+        let members = members.borrow();
+        is_leader || !members.nodes.is_empty() && id < members.next_id
+    }
+
+    /// Waits for [`Roster::is_known`], or until consensus has stopped.
+    pub(super) async fn until_known(&self, id: u64) {
+        let mut members = self.core.members();
+        let mut leader = self.core.other_leader();
+        let mut change = Ok(());
+        while change.is_ok() && !self.is_known(id) {
+            change = tokio::select! {
+                change = members.changed() => change,
+                change = leader.changed() => change,
+            };
+        }
     }
 
     /// Rejects a node of another cluster with the same id. Nothing is recorded about the caller yet.
@@ -118,7 +139,7 @@ impl Roster {
             format!(
                 "{name} and {own} belong to different clusters that were founded alike. Either {name} is left over from an earlier cluster, or {own} has lost its disk and founded a new one. Stop the wrong one, and keep its folder"
             )
-        } else if is_unknown(&members, hello.from) && *self.core.ready().borrow() && !may_be_right {
+        } else if !self.is_known(hello.from) && *self.core.ready().borrow() && !may_be_right {
             format!(
                 "{own} does not know {name} (node {}) as a member. If it is left over from an earlier cluster, stop it",
                 hello.from
@@ -167,7 +188,7 @@ impl Roster {
         if life_known && self.identity_file.knows_start(id, &start) {
             return Ok(Ok(()));
         }
-        if let Some(mark) = start.marks.back() {
+        if life_known && let Some(mark) = start.marks.back() {
             self.replaces(hello, *mark)?;
         }
         let identity_file = Arc::clone(&self.identity_file);

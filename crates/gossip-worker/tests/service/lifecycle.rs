@@ -4,6 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use gossip_client::{Client, Consistency, OpId, Options};
+use gossip_proto::errors::ErrorDetail;
+use gossip_proto::v1;
+use gossip_proto::v1::peer_service_client::PeerServiceClient;
 use nix::sys::signal::Signal;
 
 use crate::kit::{
@@ -147,6 +150,33 @@ async fn a_node_of_an_earlier_cluster_is_told_why_it_is_rejected_and_stops_nobod
         until_voter(&cluster, founders).await;
         assert!(!cluster.nodes.iter_mut().any(Node::has_ended));
     }
+}
+
+#[tokio::test]
+async fn a_new_node_records_the_folders_of_its_peers_only_once_it_knows_the_members() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    let cluster_id = retried(async || cluster.at(0).status().await).await.unwrap().cluster_id;
+    let [address, dead_end] = free_addresses(2).try_into().unwrap();
+    cluster.nodes[0].restart_with(&["--unsafe-testing".into(), format!("--peer-via=n2={dead_end}")]);
+    output(&cluster, &["add", "n2", &address]);
+    let seed = cluster.nodes[0].address.clone();
+    cluster.nodes.push(Node::new(cluster.folder.path(), "n2", &address, &["--join", &seed]));
+
+    let greet = async |from, life, look| {
+        let cluster_id = cluster_id.clone();
+        let hello = v1::PeerHello { cluster_id, from, to: 2, life, level: u32::MAX, ..v1::PeerHello::default() };
+        let mut peer = PeerServiceClient::connect(format!("http://{address}")).await.map_err(|e| e.to_string())?;
+        let response = peer.greet(v1::GreetRequest { hello: Some(hello), look }).await;
+        response.map(drop).map_err(|status| ErrorDetail::from_status(&status).reason)
+    };
+    until("the greeting of an old node", async || greet(3, 7, false).await.is_ok()).await;
+
+    cluster.nodes[0].restart_with(&[]);
+    until_voter(&cluster, 1).await;
+    let knows_another_folder = async |id| greet(id, 7, true).await == Err("NODE_REPLACED".into());
+    until("the record of the founder", async || knows_another_folder(1).await).await;
+    grow(&mut cluster).await;
+    until("the record of the real node 3", async || knows_another_folder(3).await).await;
 }
 
 #[tokio::test]
