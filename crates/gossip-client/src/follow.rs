@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use gossip_proto::{FENCE_OFFSET, KNOWN_MEMBERS, v1};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Request;
 use tonic::transport::Channel;
 
@@ -58,9 +58,16 @@ impl Follower {
         let connection = self.pool.upgrade()?.connection(&address).ok()?;
         self.pool.upgrade()?.open_replacement(&connection, 2 * PROBE_INTERVAL);
 
-        let (_, cluster, _) = self.connect(&address).await?;
-        self.pool.upgrade()?.confirm(&address, &cluster);
-        Some(())
+        // The node is not ready during an election, and the next probe begins only after another call has timed out.
+        let end = Instant::now() + PROBE_INTERVAL;
+        while Instant::now() < end {
+            if let Some((_, cluster, _)) = self.connect(&address).await {
+                self.pool.upgrade()?.confirm(&address, &cluster);
+                return Some(());
+            }
+            sleep(FIRST_PAUSE).await;
+        }
+        None
     }
 
     /// Fails unless a ready node of the client's cluster responds. One that is not ready may have been removed long ago.
