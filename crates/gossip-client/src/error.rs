@@ -124,6 +124,11 @@ fn never_connected(status: &Status) -> bool {
     false
 }
 
+/// Whether an established connection broke before the response. Only a failure of the transport has a source.
+pub(crate) fn is_interrupted(status: &Status) -> bool {
+    status.source().is_some() && !never_connected(status)
+}
+
 /// The root cause, such as "connection refused".
 fn cause(status: &Status) -> String {
     let mut text = status.message().to_string();
