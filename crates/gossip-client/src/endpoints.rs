@@ -72,6 +72,8 @@ struct State {
     unreachable_leader: Option<String>,
     /// Which node sent the last leader hint, and when.
     hinted_by: Option<(String, Instant)>,
+    /// When a node last committed a write itself.
+    leader_found: Option<Instant>,
     /// The endpoints whose node recently could not serve.
     failing: HashMap<String, Failing>,
     /// How many times the client has switched away from an address.
@@ -130,6 +132,7 @@ impl Pool {
             silent: HashMap::new(),
             unreachable_leader: None,
             hinted_by: None,
+            leader_found: None,
             failing: HashMap::new(),
             turns: 0,
             left: HashMap::new(),
@@ -194,6 +197,7 @@ impl Pool {
         if is_leader {
             // A timeout may have moved the calls away.
             state.favourite.clone_from(&connection.address);
+            state.leader_found = Some(Instant::now());
         }
 
         let ends_outage = std::mem::take(&mut state.switches) > 0;
@@ -204,6 +208,10 @@ impl Pool {
             state.follower = (Arc::downgrade(connection), task);
             state.is_follower_searching = false;
         }
+    }
+
+    pub(crate) fn has_found_leader_since(&self, time: Instant) -> bool {
+        self.lock().leader_found.is_some_and(|found| found >= time)
     }
 
     /// Records that the follower has lost its node, and returns the addresses to try next.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use gossip_client::{Client, Error, Grant, LeaseGuard, LeaseOptions, Options};
+use gossip_client::{Client, Error, Grant, LeaseGuard, LeaseOptions, LeaseRef, Options};
 use gossip_programs::Relay;
 use gossip_proto::errors::ErrorDetail;
 use tokio::net::TcpListener;
@@ -156,4 +156,23 @@ async fn a_wait_continues_after_a_lost_response_and_stays_indefinite() {
     let node = Node::start(vec![Reply::Lose, refuse("LEASE_HELD"), refuse("RUN_ENDED")]).await;
     let error = acquire(&client(&[&node.address], LONG), HOUR).await.unwrap_err();
     assert_eq!((&error.reason[..], error.definite), ("RUN_ENDED", false));
+}
+
+#[tokio::test]
+async fn an_earlier_failure_does_not_move_the_calls_away_from_a_node_that_has_committed_since() {
+    let election = ErrorDetail::new("NOT_LEADER", "test").retry_after(Duration::from_secs(2));
+    let leader = Node::start(vec![Reply::Refuse(election)]).await;
+    let follower = Node::start(vec![]).await;
+    let client = client(&[&leader.address, &follower.address], LONG);
+    let lease = LeaseRef { shard: "s".into(), worker: "w".into(), fence: 1 };
+    let complete = async || client.complete(client.op_id(), "r", &lease, None).await;
+
+    // The first call has its error before the second has its response.
+    leader.then(Reply::Slow(ATTEMPT));
+    let second = async {
+        leader.asked("complete").await;
+        complete().await
+    };
+    tokio::try_join!(complete(), second).unwrap();
+    assert_eq!(follower.methods(), [""; 0]);
 }
