@@ -4,7 +4,7 @@ use gossip_client::{LeaseRef, Lost};
 use gossip_core::coordination::{Answer, Op};
 
 use super::evidence::{Evidence, for_each, two_attempts, write_bound};
-use super::outages::{Conditions, Outages};
+use super::outages::Conditions;
 use crate::record::{Effect, Hold, HoldEnd, guard_name};
 use crate::world::findings::{Checked, count, ensure};
 use crate::world::hosts::{Host, WORKERS};
@@ -35,7 +35,7 @@ pub(super) fn check_holds(evidence: &Evidence, conditions: &Conditions<'_>) -> C
     for_each(&evidence.record.holds, |hold| {
         let entries = entries_of(&hold.lease, &evidence.log);
         check_reliance(hold, &entries)?;
-        check_guard(hold, &entries, evidence, &conditions.service[hold.worker])
+        check_guard(hold, &entries, evidence, conditions)
     })
 }
 
@@ -50,7 +50,9 @@ fn check_reliance(hold: &Hold, entries: &[&Entry]) -> Checked {
     ensure(hold.to <= end, Rule::HoldOutlastsLease, || format!("the shard may be free from {end} ms"))
 }
 
-fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, end, .. }: &Evidence, outages: &Outages) -> Checked {
+fn check_guard(hold: &Hold, entries: &[&Entry], evidence: &Evidence, conditions: &Conditions<'_>) -> Checked {
+    let Evidence { log, end, .. } = evidence;
+    let outages = &conditions.service[hold.worker];
     let writes = || entries.iter();
     let renewals = || writes().filter(|entry| matches!(entry.command.op, Op::Renew { .. }));
 
@@ -70,7 +72,9 @@ fn check_guard(hold: &Hold, entries: &[&Entry], Evidence { log, end, .. }: &Evid
     match hold.end {
         HoldEnd::Lost(Lost::Unconfirmed | Lost::Finished) => {
             let outage = outages.span(hold.to.saturating_sub(hold.length), hold.to);
-            let is_excused = outage + Excuse::RoundTrips.amount() > share_of_lease(SURVIVED_PERCENT);
+            let had_silent_node = !conditions.connected[hold.worker].is_clear_before(hold.to, hold.length);
+            let timeout = if had_silent_node { Excuse::RenewalTimeout.amount().min(hold.length / 6) } else { 0 };
+            let is_excused = outage + timeout + Excuse::RoundTrips.amount() > share_of_lease(SURVIVED_PERCENT);
             ensure(is_excused, Rule::GuardLosesLease, || format!("it lost its lease in an outage of only {outage} ms"))
         }
         HoldEnd::Lost(Lost::Refused(_)) => {

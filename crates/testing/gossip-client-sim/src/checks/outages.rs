@@ -53,7 +53,9 @@ pub(super) struct Conditions<'a> {
     pub(super) health: Health<'a>,
     /// The cluster serves, and the worker can use the leader and all other nodes but one.
     pub(super) service: [Outages; WORKERS],
-    /// No packet of the worker is delayed, and no node's clock is skewed.
+    /// No packet of the worker is delayed.
+    pub(super) connected: [Outages; WORKERS],
+    /// The same, and no node's clock is skewed.
     pub(super) timely: [Outages; WORKERS],
     /// The cluster serves, and the operator can use this node.
     pub(super) through_node: Vec<Outages>,
@@ -101,8 +103,10 @@ impl<'a> Conditions<'a> {
                 conditions.service[worker].record(at, is_served && !Exemption::NewFault.applies(has_new_fault));
                 *previous_usable = usable;
 
-                let is_timely = |node| moment.machine(node).skew == NO_SKEW && moment.connects(host, Host::Node(node));
-                conditions.timely[worker].record(at, machines.clone().all(is_timely));
+                let is_connected = machines.clone().all(|node| moment.connects(host, Host::Node(node)));
+                let has_skew = machines.clone().any(|node| moment.machine(node).skew != NO_SKEW);
+                conditions.connected[worker].record(at, is_connected);
+                conditions.timely[worker].record(at, is_connected && !has_skew);
             }
 
             let usable = usable_by(Host::Operator);

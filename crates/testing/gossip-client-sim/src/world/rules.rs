@@ -136,6 +136,8 @@ pub(crate) enum Excuse {
     /// The time in which a host must stop using a dead connection. The nodes' own timeout is 2.5 s.
     /// It counts from the first use of an idle connection, and as an outage, because only a timeout can reveal one.
     DeadConnection,
+    /// The timeout of a renewal that went to a silent node as an outage ended. It is at most a sixth of the lease.
+    RenewalTimeout,
     /// The percentage of its lease by which a guard's warning may be late. It allows for late timers.
     LateWarning,
     /// The time for a measurement of the free space, and for the gossip about it.
@@ -181,6 +183,7 @@ impl Excuse {
             Excuse::RetryDelay => 1_250,
             Excuse::Transfer => 800,
             Excuse::DeadConnection => 3_000,
+            Excuse::RenewalTimeout => 500,
             Excuse::LateWarning => 5,
             Excuse::SpaceMeasurement => 6_500,
             Excuse::Progress => 60_000,

@@ -109,7 +109,8 @@ fn guards(rows: &mut Rows<'_>) {
         run.hold().length = 6_000;
         run.hold().believed_until = run.hold().to + remaining;
     });
-    rows.limit(Excuse::RoundTrips, Rule::GuardLosesLease, [1_100, 1_000], |run, outage| {
+
+    let lose_lease = |run: &mut Run, outage| {
         run.select_hold();
         let hold = run.hold();
         hold.length = 3_000;
@@ -118,6 +119,12 @@ fn guards(rows: &mut Rows<'_>) {
 
         let to = hold.to;
         run.kill_followers(3, to - outage..to);
+    };
+    rows.limit(Excuse::RoundTrips, Rule::GuardLosesLease, [1_100, 1_000], lose_lease);
+    rows.limit(Excuse::RenewalTimeout, Rule::GuardLosesLease, [600, 500], |run, outage| {
+        lose_lease(run, outage);
+        let Hold { worker, to, .. } = *run.hold();
+        run.cut(Host::Worker(worker), run.leader, to - TICK..to);
     });
 }
 
