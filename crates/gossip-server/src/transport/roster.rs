@@ -88,7 +88,7 @@ impl Roster {
         })
     }
 
-    /// Whether this node has seen the id assigned, or follows that node. It has no member list until its first snapshot.
+    /// Whether this node has seen the id assigned, or follows that node. Only a snapshot gives it a member list.
     pub(super) fn is_known(&self, id: u64) -> bool {
         let is_leader = *self.core.other_leader().borrow() == Some(id);
         let members = self.core.members();
