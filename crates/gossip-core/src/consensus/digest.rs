@@ -26,19 +26,21 @@ impl std::fmt::Debug for ComparedState {
 
 /// The copies that the leader asks for through the log.
 pub(super) struct Comparisons {
-    /// The last log index at this node's start. Older marks would only slow the start.
-    recovered: u64,
+    /// The last log term and index at this node's start. Older marks would only slow the start.
+    /// A newer one has a lower index if it replaces an uncommitted entry.
+    recovered: (u64, u64),
     copy: Option<ComparedState>,
 }
 
 impl Comparisons {
-    pub(super) fn after(recovered: u64) -> Self {
+    pub(super) fn after(recovered: (u64, u64)) -> Self {
         Comparisons { recovered, copy: None }
     }
 
     /// The index of the last new mark among these entries.
     pub(super) fn last_mark(&self, entries: &[Entry]) -> Option<u64> {
-        entries.iter().rfind(|entry| entry.context == MARK && entry.index > self.recovered).map(|entry| entry.index)
+        let is_new = |entry: &Entry| (entry.term, entry.index) > self.recovered;
+        entries.iter().rfind(|entry| entry.context == MARK && is_new(entry)).map(|entry| entry.index)
     }
 }
 

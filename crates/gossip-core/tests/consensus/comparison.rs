@@ -39,6 +39,23 @@ fn all_members_copy_their_state_at_the_leaders_mark_but_not_when_they_replay_it(
 }
 
 #[test]
+fn a_restarted_node_copies_its_state_at_a_mark_that_replaces_its_uncommitted_entries() {
+    let (mut net, former) = Net::settled(3, 1);
+    net.isolate(former);
+    (0..20).for_each(|command| _ = net.submit(former, command, NO_WAIT));
+    net.run(SECOND);
+    net.crash(former);
+    net.cut.clear();
+    net.start(former);
+
+    let leader = net.await_leader();
+    net.input(leader, Input::Compare);
+    let mark = net.group(leader).status().last_index;
+    net.run(SECOND);
+    assert_eq!(take_copy(&mut net, former).map(|(index, _)| index), Some(mark));
+}
+
+#[test]
 fn a_quarantined_node_neither_leads_nor_reads_but_still_counts_for_commits() {
     for seed in 0..10 {
         let (mut net, bad) = Net::settled(3, seed);
