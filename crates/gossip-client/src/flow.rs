@@ -116,6 +116,11 @@ impl Ticket {
     /// Records an error after which the call pauses. A node's rejection concerns only the call's own group.
     pub(crate) fn failed(&self, error: &Error) {
         self.flow.update(|state, now| match (error.again(), error.kind()) {
+            // Unlike a timeout, this cannot be a slow commit.
+            (_, Reason::NotLeader) if error.leader_address().is_none() => {
+                state.window.failed(self.call, now);
+                state.window.limit_to_probes(self.call.class);
+            }
             (Again::AtLeader | Again::Elsewhere, _) => state.window.failed(self.call, now),
             (_, Reason::LeaseHeld | Reason::NoShardFree) => state.window.responded(self.call, false),
             _ => state.window.responded(self.call, true),

@@ -295,9 +295,12 @@ impl Window {
                 self.shrink(sent, now);
             }
         }
+        self.limit_to_probes(call.class);
+    }
 
-        // Otherwise, less urgent calls would fill the window and the link while this class waits.
-        for calls in &mut self.classes[call.class as usize..] {
+    /// Lets only a few calls try. This includes less urgent ones, which would otherwise fill the window and the link.
+    pub(super) fn limit_to_probes(&mut self, class: Class) {
+        for calls in &mut self.classes[class as usize..] {
             calls.probes.get_or_insert_default();
         }
     }

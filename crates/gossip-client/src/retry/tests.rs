@@ -162,6 +162,23 @@ async fn a_call_that_never_gets_a_slot_fails_definitely_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_missing_leader_limits_the_retries_even_after_slow_commits() {
+    let flow = Flow::default();
+    let enter = |_| flow.enter(Group::new(Class::Renewal, ""), POLICY.call_timeout);
+    let slow = enter(0);
+    sleep(Duration::from_secs(1)).await;
+    slow.answered();
+
+    let tickets: Vec<_> = (0..80).map(enter).collect();
+    for ticket in &tickets {
+        ticket.failed(&refusal("NOT_LEADER", true));
+        ticket.requeue();
+    }
+    let admitted = tickets.iter().filter_map(|ticket| futures::FutureExt::now_or_never(ticket.admitted()));
+    assert_eq!(admitted.count(), 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_permanent_error_is_not_retried() {
     for reason in ["LEASE_HELD", "SHARD_TERMINAL", "FENCE_MISMATCH", "OP_ID_CONFLICT", "INVALID_ARGUMENT"] {
         let (result, _) = run(POLICY, vec![Err(refusal(reason, true))]).await;
