@@ -9,7 +9,7 @@ use crate::scenario::{Extra, SMALL_BUDGET};
 use crate::world::network::LINK_FAULTS;
 use crate::world::nodes;
 use crate::world::random::{chance, index, within};
-use crate::world::time::{millis, now, sleep};
+use crate::world::time::{Millis, millis, now, sleep, wait_for};
 
 const REQUEST_BYTES: usize = 32 << 10;
 
@@ -26,6 +26,10 @@ async fn fill_disks(shared: &Shared) {
     let first = index(size);
     let filled = if chance(30) { size } else { size / 2 };
     sleep(within(0, 2_000)).await;
+
+    // Full disks would refuse every run, and leave the history empty.
+    let has_run = || shared.current_run.borrow().is_some();
+    wait_for(Millis::MAX, || has_run() || shared.is_over()).await;
     for node in nodes::all().cycle().skip(first).take(filled) {
         nodes::with(node, |node| node.set_low_on_space(true));
     }
