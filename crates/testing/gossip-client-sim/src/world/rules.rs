@@ -213,7 +213,7 @@ pub(crate) enum Exemption {
     NoMajority,
     /// A fault keeps the client from reaching the leader.
     HiddenLeader,
-    /// A client may not know a new member yet, and none of the earlier ones can name the leader.
+    /// A client may not know a new or moved member yet, and none of the others can name the leader.
     UnknownMember,
     /// A node has just exited, or become unusable. A client must repeat its requests there, so their limits restart.
     NewFault,

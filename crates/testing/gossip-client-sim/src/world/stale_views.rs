@@ -36,5 +36,10 @@ impl StaleView {
 
 /// The members that every client knows, or `None` if that is all of them.
 pub(super) fn known_to_clients() -> Option<Vec<usize>> {
-    STALE_VIEWS.with_borrow(|views| Some(views.iter().find(|view| view.until >= now())?.members.clone()))
+    let stale = STALE_VIEWS.with_borrow(|views| Some(views.iter().find(|view| view.until >= now())?.members.clone()));
+
+    // A client learns a node's new port only from the other nodes.
+    let has_moved = |node: &usize| nodes::with(*node, |node| node.port != nodes::FIRST_PORT);
+    let unmoved = || nodes::all().filter(|node| !has_moved(node)).collect();
+    stale.or_else(|| nodes::all().any(|node| has_moved(&node)).then(unmoved))
 }
