@@ -69,10 +69,17 @@ async fn remove(client: &Client, op: OpId, name: &str) -> Result<bool, Error> {
 
 /// Removes a stopped member, and adds it again at the same address.
 async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
-    // A linearizable read brings the responding node's member list up to date.
-    client.list_tenants(None, 1, Consistency::Linearizable).await?;
-    let view = client.view().await?;
-    let status = client.status().await?;
+    let (view, status) = loop {
+        // A linearizable read brings the responding node's member list up to date.
+        client.list_tenants(None, 1, Consistency::Linearizable).await?;
+        let view = client.view().await?;
+        let status = client.status().await?;
+
+        // After a failover, the node that has lost its data may respond. It does not know the cluster's id.
+        if !status.loading {
+            break (view, status);
+        }
+    };
     let op = |member: &Member| OpId::again(replacement::op_id(&status.cluster_id, member.node_id));
 
     let address = match view.members.iter().find(|member| member.node == name) {
