@@ -114,30 +114,22 @@ impl Error {
 
 /// Whether connecting failed, so that nothing was sent.
 fn never_connected(status: &Status) -> bool {
-    let mut source = status.source();
-    while let Some(error) = source {
-        if error.is::<ConnectError>() {
-            return true;
-        }
-        source = error.source();
-    }
-    false
+    sources(status).any(|error| error.is::<ConnectError>())
 }
 
 /// Whether an established connection broke before the response. Only a failure of the transport has a source.
 pub(crate) fn is_interrupted(status: &Status) -> bool {
-    status.source().is_some() && !never_connected(status)
+    let is_request_reset = sources(status).filter_map(|error| error.downcast_ref()).any(h2::Error::is_reset);
+    status.source().is_some() && !never_connected(status) && !is_request_reset
 }
 
 /// The root cause, such as "connection refused".
 fn cause(status: &Status) -> String {
-    let mut text = status.message().to_string();
-    let mut source = status.source();
-    while let Some(error) = source {
-        text = error.to_string();
-        source = error.source();
-    }
-    text
+    sources(status).last().map_or_else(|| status.message().to_string(), ToString::to_string)
+}
+
+fn sources(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(status.source(), |&error| error.source())
 }
 
 impl fmt::Display for Error {
