@@ -1,6 +1,7 @@
 //! The connection to one address, and how to find out whether it still works.
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::bytes_codec;
-use crate::overdue::LastCommit;
+use crate::overdue::{LastCommit, Late};
 use crate::pipeline::Pipeline;
 
 /// The standard health check. It needs no credentials and does not involve consensus.
@@ -88,6 +89,17 @@ impl Connection {
     /// all calls, even those that are merely slow.
     pub(crate) async fn silence(&self, interval: Duration) {
         sleep(interval).await;
+        self.unanswered_probe(interval).await;
+    }
+
+    /// Describes an attempt that is overdue on this connection.
+    pub(crate) fn late<L>(self: Arc<Self>, response: L, interval: Duration) -> Late<L> {
+        let last_commit = self.last_commit.clone();
+        let silence = Box::pin(async move { self.unanswered_probe(interval).await });
+        Late { response, last_commit, silence }
+    }
+
+    async fn unanswered_probe(&self, interval: Duration) {
         loop {
             let probed = tokio::select! {
                 biased;

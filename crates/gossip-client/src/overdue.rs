@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use gossip_proto::errors::Again;
 use tokio::time::{Instant, sleep_until};
 
@@ -45,25 +46,42 @@ impl LastCommit {
     }
 }
 
+/// An overdue attempt.
+pub(crate) struct Late<L> {
+    pub(crate) response: L,
+    pub(crate) last_commit: LastCommit,
+    /// Probes the attempt's node, and resolves when that does not respond.
+    pub(crate) silence: BoxFuture<'static, ()>,
+}
+
+/// A permanent rejection of one attempt.
+pub(crate) struct Rejection {
+    pub(crate) error: Error,
+    pub(crate) at: Instant,
+    /// Until when another attempt is likely to get its response.
+    pub(crate) grace_end: Instant,
+}
+
 /// The overdue attempts, and what the finished ones revealed.
 pub(crate) struct Overdue<L> {
     /// Each attempt, with the time at which it left the service's queue at the latest.
-    attempts: Vec<(Instant, L)>,
+    attempts: Vec<(Instant, Late<L>)>,
     /// How long after that time an attempt keeps its place.
     lifetime: Duration,
     /// Whether an attempt that is no longer awaited may have taken effect.
     has_lost_one: bool,
-    /// The first permanent rejection, and until when the other attempts are awaited.
-    rejection: Option<(Error, Instant)>,
+    rejection: Option<Rejection>,
+    /// Whether an attempt is abandoned once its node is silent.
+    is_probing: bool,
 }
 
 impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
     pub(crate) fn new(lifetime: Duration) -> Self {
-        Overdue { attempts: Vec::new(), lifetime, has_lost_one: false, rejection: None }
+        Overdue { attempts: Vec::new(), lifetime, has_lost_one: false, rejection: None, is_probing: false }
     }
 
     /// Records a failed attempt. `late` is its response, if that may still arrive.
-    pub(crate) fn record(&mut self, dequeued: Instant, error: &Error, late: Option<L>) {
+    pub(crate) fn record(&mut self, dequeued: Instant, error: &Error, late: Option<Late<L>>) {
         if late.is_some() && self.attempts.first().is_some_and(|(oldest, _)| oldest.elapsed() > self.lifetime) {
             self.attempts.remove(0);
             self.has_lost_one = true;
@@ -76,22 +94,23 @@ impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
         if error.again() == Again::No {
             // At a slow node, a later attempt may have to wait for this one's commit and then for its own.
             let grace = (dequeued.elapsed() * 2).max(LEAST_GRACE);
-            let until = Instant::now() + grace;
+            let at = Instant::now();
+            let grace_end = at + grace;
 
             // A quicker rejection shows that an earlier one was late for another reason, such as a pause.
-            let (_, earliest) = self.rejection.get_or_insert((error.clone(), until));
-            *earliest = until.min(*earliest);
+            let first = self.rejection.get_or_insert(Rejection { error: error.clone(), at, grace_end });
+            first.grace_end = grace_end.min(first.grace_end);
         }
     }
 
-    /// The first permanent rejection, and until when another attempt is likely to get its response.
-    pub(crate) fn rejection(&self) -> Option<&(Error, Instant)> {
+    /// The first permanent rejection.
+    pub(crate) fn rejection(&self) -> Option<&Rejection> {
         self.rejection.as_ref()
     }
 
     /// Whether a rejection ends the call. One that the call continues after is forgotten.
     pub(crate) fn has_final_rejection(&mut self, continues_after: impl FnOnce(&Error) -> bool) -> bool {
-        self.rejection.take_if(|(rejection, _)| continues_after(rejection));
+        self.rejection.take_if(|rejection| continues_after(&rejection.error));
         self.rejection.is_some()
     }
 
@@ -119,6 +138,16 @@ impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
         .await
     }
 
+    /// Like `finish`, but from `probe_at` on, an attempt is awaited only while its node responds.
+    pub(crate) async fn finish_unless_silent(&mut self, probe_at: Instant, until: Instant) -> Option<T> {
+        let response = self.finish(probe_at.min(until)).await;
+        if response.is_some() || until <= probe_at {
+            return response;
+        }
+        self.is_probing = true;
+        self.finish(until).await
+    }
+
     /// Waits until the time that `until` returns has passed. That time may move.
     pub(crate) async fn finish_while(&mut self, until: impl Fn() -> Option<Instant>) -> Option<T> {
         while !self.attempts.is_empty() {
@@ -133,7 +162,11 @@ impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
     fn poll_success(&mut self, cx: &mut Context<'_>) -> Option<T> {
         let mut next = 0;
         while let Some((_, attempt)) = self.attempts.get_mut(next) {
-            match Pin::new(attempt).poll(cx) {
+            match Pin::new(&mut attempt.response).poll(cx) {
+                Poll::Pending if self.is_probing && attempt.silence.as_mut().poll(cx).is_ready() => {
+                    self.attempts.remove(next);
+                    self.has_lost_one = true;
+                }
                 Poll::Pending => next += 1,
                 Poll::Ready(Ok(response)) => return Some(response),
                 Poll::Ready(Err(error)) => {

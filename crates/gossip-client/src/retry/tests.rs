@@ -7,7 +7,7 @@ use super::policy::FIRST_PAUSE;
 use super::*;
 use crate::error::TRANSPORT;
 use crate::flow::{Class, Flow, Group};
-use crate::overdue::MOST_OVERDUE;
+use crate::overdue::{LastCommit, MOST_OVERDUE};
 
 const POLICY: Policy<'static> = Policy {
     ticket: None,
@@ -75,7 +75,9 @@ async fn respond(
     match tokio::time::timeout(time, &mut response).await {
         Ok(outcome) => outcome.map_err(|error| Failed { error, address: "n".into(), late: None }),
         Err(_) => {
-            let late = Some((response, last_commit.clone()));
+            let probe_failure = if delay == Duration::from_millis(NEVER) { time } else { Duration::MAX };
+            let silence = Box::pin(async move { sleep(probe_failure).await });
+            let late = Some(Late { response, last_commit: last_commit.clone(), silence });
             Err(Failed { error: refusal(DEADLINE, false), address: "n".into(), late })
         }
     }
@@ -225,8 +227,16 @@ async fn the_quickest_rejection_decides_how_long_other_attempts_are_awaited() {
 
     overdue.record(sent_to_paused_node, &refusal("LEASE_HELD", true), None);
     overdue.record(Instant::now(), &refusal("LEASE_HELD", true), None);
-    let (_, until) = overdue.rejection().unwrap();
-    assert_eq!(*until - Instant::now(), Duration::from_millis(100));
+    assert_eq!(overdue.rejection().unwrap().grace_end - Instant::now(), Duration::from_millis(100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_rejection_waits_for_a_slow_node_but_not_for_a_silent_one() {
+    let held = |definite| Err(refusal("LEASE_HELD", definite));
+    let (result, tenths, _) = run_timed(POLICY, &[(1_750, held(true)), (NEVER, Ok(2))]).await;
+    assert_eq!((result, tenths), (held(false), 37));
+    let (result, tenths, _) = run_timed(POLICY, &[(1_750, held(true)), (3_500, held(true))]).await;
+    assert_eq!((result, tenths), (held(true), 45));
 }
 
 #[tokio::test(start_paused = true)]
