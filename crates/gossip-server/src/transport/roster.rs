@@ -135,11 +135,13 @@ impl Roster {
 
         // An older build does not say whether it has a leader. Its Raft messages then stop this node.
         let may_be_right = is_unconfirmed && hello.standing.is_none();
+        let is_unknown = !self.is_known(hello.from) && *self.core.ready().borrow() && !may_be_right;
+        let has_other_name = members.nodes.iter().any(|member| member.id == hello.from && member.name != *name);
         let problem = if knows_other_folder || has_other_offset {
             format!(
                 "{name} and {own} belong to different clusters that were founded alike. Either {name} is left over from an earlier cluster, or {own} has lost its disk and founded a new one. Stop the wrong one, and keep its folder"
             )
-        } else if !self.is_known(hello.from) && *self.core.ready().borrow() && !may_be_right {
+        } else if is_unknown || has_other_name {
             format!(
                 "{own} does not know {name} (node {}) as a member. If it is left over from an earlier cluster, stop it",
                 hello.from

@@ -162,21 +162,27 @@ async fn a_new_node_records_the_folders_of_its_peers_only_once_it_knows_the_memb
     let seed = cluster.nodes[0].address.clone();
     cluster.nodes.push(Node::new(cluster.folder.path(), "n2", &address, &["--join", &seed]));
 
-    let greet = async |from, life, look| {
-        let cluster_id = cluster_id.clone();
-        let hello = v1::PeerHello { cluster_id, from, to: 2, life, level: u32::MAX, ..v1::PeerHello::default() };
+    let greet = async |from, name: &str, look| {
+        let mut hello = v1::PeerHello { from, to: 2, life: 7, level: u32::MAX, ..v1::PeerHello::default() };
+        hello.cluster_id.clone_from(&cluster_id);
+        hello.from_name = name.into();
         let mut peer = PeerServiceClient::connect(format!("http://{address}")).await.map_err(|e| e.to_string())?;
         let response = peer.greet(v1::GreetRequest { hello: Some(hello), look }).await;
         response.map(drop).map_err(|status| ErrorDetail::from_status(&status).reason)
     };
-    until("the greeting of an old node", async || greet(3, 7, false).await.is_ok()).await;
+    until("the greeting of an old node", async || greet(3, "n3", false).await.is_ok()).await;
 
     cluster.nodes[0].restart_with(&[]);
     until_voter(&cluster, 1).await;
-    let knows_another_folder = async |id| greet(id, 7, true).await == Err("NODE_REPLACED".into());
+    let knows_another_folder = async |id| greet(id, &format!("n{id}"), true).await == Err("NODE_REPLACED".into());
     until("the record of the founder", async || knows_another_folder(1).await).await;
     grow(&mut cluster).await;
     until("the record of the real node 3", async || knows_another_folder(3).await).await;
+
+    // In an earlier cluster, this id may have belonged to another node.
+    output(&cluster, &["add", "n4", &dead_end]);
+    until("the admission of the new member", async || greet(4, "n4", true).await.is_ok()).await;
+    assert_eq!(greet(4, "old", false).await, Err("CLUSTER_MISMATCH".into()));
 }
 
 #[tokio::test]
