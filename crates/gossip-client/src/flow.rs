@@ -117,7 +117,7 @@ impl Ticket {
     pub(crate) fn failed(&self, error: &Error) {
         self.flow.update(|state, now| match (error.again(), error.kind()) {
             // Unlike a timeout, this cannot be a slow commit.
-            (_, Reason::NotLeader) if error.leader_address().is_none() => {
+            (_, Reason::NotLeader | Reason::LeadershipLost) if error.leader_address().is_none() => {
                 state.window.failed(self.call, now);
                 state.window.limit_to_probes(self.call.class);
             }

@@ -165,6 +165,13 @@ async fn a_call_that_never_gets_a_slot_fails_definitely_at_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_missing_leader_limits_the_retries_even_after_slow_commits() {
+    assert_eq!(retries_after_slow_commits("NOT_LEADER").await, 4);
+    assert_eq!(retries_after_slow_commits("LEADERSHIP_LOST").await, 4);
+    assert_eq!(retries_after_slow_commits(DEADLINE).await, 80);
+}
+
+/// How many of 80 calls may retry after they have failed for this reason.
+async fn retries_after_slow_commits(reason: &str) -> usize {
     let flow = Flow::default();
     let enter = |_| flow.enter(Group::new(Class::Renewal, ""), POLICY.call_timeout);
     let slow = enter(0);
@@ -173,11 +180,11 @@ async fn a_missing_leader_limits_the_retries_even_after_slow_commits() {
 
     let tickets: Vec<_> = (0..80).map(enter).collect();
     for ticket in &tickets {
-        ticket.failed(&refusal("NOT_LEADER", true));
+        ticket.failed(&refusal(reason, true));
         ticket.requeue();
     }
     let admitted = tickets.iter().filter_map(|ticket| futures::FutureExt::now_or_never(ticket.admitted()));
-    assert_eq!(admitted.count(), 4);
+    admitted.count()
 }
 
 #[tokio::test(start_paused = true)]
