@@ -40,7 +40,7 @@ impl Start {
 }
 
 /// A node's persistent record of its own and its peers' starts.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Starts {
     own: Start,
     /// For each peer, the count and nonce of its newest known start.

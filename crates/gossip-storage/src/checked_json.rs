@@ -1,6 +1,7 @@
 //! Small text files: the first line is the checksum of the rest, which is JSON.
 
 use std::io::ErrorKind;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -8,6 +9,42 @@ use serde::de::DeserializeOwned;
 use crate::backend::OpenMode;
 use crate::dir::DataDir;
 use crate::error::{StoreError, cannot};
+
+/// A file whose value is also in memory. Readers run on the node's async threads, so they never wait for the disk.
+#[derive(Debug)]
+pub(crate) struct CachedFile<T> {
+    dir: DataDir,
+    name: &'static str,
+    durable: Mutex<Arc<T>>,
+    /// Locked for the whole of an update.
+    writer: Mutex<()>,
+}
+
+impl<T: Clone + PartialEq + Serialize> CachedFile<T> {
+    /// `value` must already be durable.
+    pub(crate) fn new(dir: &DataDir, name: &'static str, value: T) -> Self {
+        CachedFile { dir: dir.clone(), name, durable: Mutex::new(Arc::new(value)), writer: Mutex::new(()) }
+    }
+
+    /// The newest durable value.
+    pub(crate) fn get(&self) -> Arc<T> {
+        Arc::clone(&self.durable.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Applies `change`, and writes the file if the value has changed. After an error, readers keep the old value.
+    pub(crate) fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> Result<R, StoreError> {
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let old = self.get();
+        let mut new = T::clone(&old);
+        let result = change(&mut new);
+
+        if new != *old {
+            write(&self.dir, self.name, &new)?;
+            *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+        }
+        Ok(result)
+    }
+}
 
 /// Reads the file `name`. Returns `None` if it does not exist.
 pub(crate) fn read<T: DeserializeOwned>(dir: &DataDir, name: &str) -> Result<Option<T>, StoreError> {

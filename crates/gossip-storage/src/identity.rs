@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use gossip_core::level::Level;
 use gossip_core::starts::Start;
@@ -11,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::checked_json;
+use crate::checked_json::{self, CachedFile};
 use crate::database::VERSION;
 use crate::dir::DataDir;
 use crate::error::StoreError;
@@ -150,7 +149,7 @@ fn write(dir: &DataDir, identity: &Identity) -> Result<(), StoreError> {
 #[derive(Debug)]
 pub struct IdentityFile {
     dir: DataDir,
-    identity: Mutex<Identity>,
+    identity: CachedFile<Identity>,
     starts: Starts,
     met: watch::Sender<bool>,
 }
@@ -187,7 +186,7 @@ impl IdentityFile {
         }
         let met = watch::channel(identity.met).0;
         let starts = Starts::begin(dir)?;
-        Ok(IdentityFile { dir: dir.clone(), identity: Mutex::new(identity), starts, met })
+        Ok(IdentityFile { dir: dir.clone(), identity: CachedFile::new(dir, FILE, identity), starts, met })
     }
 
     /// Records that the database is about to be removed.
@@ -195,13 +194,9 @@ impl IdentityFile {
         read(dir)?.map_or(Ok(()), |identity| write(dir, &Identity { stored: false, ..identity }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Identity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The current identity.
     pub fn identity(&self) -> Identity {
-        self.lock().clone()
+        Identity::clone(&self.identity.get())
     }
 
     /// Subscribes to [`Identity::met`]: whether all other founding members have stored this node's folder id.
@@ -214,17 +209,17 @@ impl IdentityFile {
     /// # Errors
     /// The folder cannot be written.
     pub fn set_met(&self, fence_offset: u64) -> Result<(), StoreError> {
-        let mut identity = self.lock();
-        identity.fence_offset = fence_offset;
-        identity.met = true;
-        write(&self.dir, &identity)?;
+        self.identity.update(|identity| {
+            identity.fence_offset = fence_offset;
+            identity.met = true;
+        })?;
         self.met.send_replace(true);
         Ok(())
     }
 
     /// The highest cluster level (format version) that the cluster is known to have reached.
     pub fn level(&self) -> Level {
-        self.lock().level()
+        self.identity.get().level()
     }
 
     /// Records that this cluster level was reached.
@@ -232,18 +227,11 @@ impl IdentityFile {
     /// # Errors
     /// The folder cannot be written.
     pub fn set_level(&self, level: Level) -> Result<(), StoreError> {
-        let mut identity = self.lock();
-        if identity.format >= VERSION + level.0 {
-            return Ok(());
-        }
-        identity.format = VERSION + level.0;
-        write(&self.dir, &identity)
+        self.identity.update(|identity| identity.format = identity.format.max(VERSION + level.0))
     }
 
     pub(crate) fn set_stored(&self) -> Result<(), StoreError> {
-        let mut identity = self.lock();
-        identity.stored = true;
-        write(&self.dir, &identity)
+        self.identity.update(|identity| identity.stored = true)
     }
 
     /// The start record of this process, as announced to peers.
@@ -285,8 +273,8 @@ impl IdentityFile {
     /// # Errors
     /// The peer was rolled back, or the folder cannot be written.
     pub fn meet(&self, node: u64, start: &Start) -> Result<Result<(), PeerRejection>, StoreError> {
-        let known = self.lock().peer_folders.clone();
-        Ok(if self.starts.meet(node, start, &known)? { Ok(()) } else { Err(PeerRejection::RolledBack) })
+        let identity = self.identity.get();
+        Ok(if self.starts.meet(node, start, &identity.peer_folders)? { Ok(()) } else { Err(PeerRejection::RolledBack) })
     }
 
     /// Checks the folder id of `node` against the recorded one. Returns `None` if none is recorded.
@@ -294,7 +282,7 @@ impl IdentityFile {
     /// # Errors
     /// A different folder id is recorded.
     pub fn knows(&self, node: u64, folder_id: u64) -> Result<Option<()>, PeerRejection> {
-        match self.lock().peer_folders.get(&node) {
+        match self.identity.get().peer_folders.get(&node) {
             None => Ok(None),
             Some(known) if *known == folder_id => Ok(Some(())),
             Some(_) => Err(PeerRejection::OtherFolder),
@@ -311,28 +299,27 @@ impl IdentityFile {
         folder_id: u64,
         gone: impl Fn(u64) -> bool,
     ) -> Result<Result<(), PeerRejection>, StoreError> {
-        let mut identity = self.lock();
-        match identity.peer_folders.get(&node) {
-            Some(known) if *known == folder_id => return Ok(Ok(())),
-            Some(_) => return Ok(Err(PeerRejection::OtherFolder)),
-            None => {}
-        }
-        identity.peer_folders.retain(|node, _| !gone(*node));
-        if identity.peer_folders.len() >= MAX_PEERS {
-            return Ok(Err(PeerRejection::TooMany));
-        }
-        identity.peer_folders.insert(node, folder_id);
-        let written = write(&self.dir, &identity);
-        if written.is_err() {
-            identity.peer_folders.remove(&node);
-        }
-        written.map(Ok)
+        self.identity.update(|Identity { peer_folders, .. }| {
+            match peer_folders.get(&node) {
+                Some(known) if *known == folder_id => return Ok(()),
+                Some(_) => return Err(PeerRejection::OtherFolder),
+                None => {}
+            }
+            peer_folders.retain(|node, _| !gone(*node));
+            if peer_folders.len() >= MAX_PEERS {
+                return Err(PeerRejection::TooMany);
+            }
+            peer_folders.insert(node, folder_id);
+            Ok(())
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::sync::{Arc, mpsc};
+    use std::time::Duration;
+    use std::{fs, thread};
 
     use super::*;
 
@@ -356,6 +343,27 @@ mod tests {
         assert_eq!(file.remember(2, 8, |_| false).unwrap(), Err(PeerRejection::OtherFolder));
         assert_eq!(file.remember(4, 1, |node| node == 3).unwrap(), Ok(()));
         assert_eq!(look(folder.path()).unwrap().unwrap().peer_folders, [(2, 7), (4, 1)].into());
+    }
+
+    #[test]
+    fn a_reader_does_not_wait_for_a_change_and_sees_it_only_once_it_is_stored() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = Arc::new(IdentityFile::open(&folder.path().into(), identity()).unwrap());
+        file.remember(2, 7, |_| false).unwrap().unwrap();
+
+        let read_during_change = |_| {
+            let (sender, receiver) = mpsc::channel();
+            let file = Arc::clone(&file);
+            thread::spawn(move || sender.send(file.knows(2, 7)));
+            assert_eq!(receiver.recv_timeout(Duration::from_secs(10)), Ok(Ok(Some(()))));
+            true
+        };
+        file.remember(3, 9, read_during_change).unwrap().unwrap();
+        assert_eq!(file.knows(2, 7), Ok(None));
+
+        fs::create_dir(folder.path().join("identity.new")).unwrap();
+        assert!(file.remember(4, 1, |_| true).is_err());
+        assert_eq!((file.knows(3, 9), file.knows(4, 1)), (Ok(Some(())), Ok(None)));
     }
 
     #[test]

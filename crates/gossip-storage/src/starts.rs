@@ -1,12 +1,11 @@
 //! The file that records process starts, to detect a rolled-back disk. See [`gossip_core::starts`].
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use gossip_core::mutants::Planted;
 use gossip_core::starts::{Start, Starts as Record};
 
-use crate::checked_json::{read, write};
+use crate::checked_json::{CachedFile, read, write};
 use crate::dir::DataDir;
 use crate::error::StoreError;
 
@@ -15,8 +14,7 @@ const FILE: &str = "starts";
 /// The recorded starts of this node and its peers. Each change is durable when the call returns.
 #[derive(Debug)]
 pub(crate) struct Starts {
-    dir: DataDir,
-    record: Mutex<Record>,
+    record: CachedFile<Record>,
 }
 
 impl Starts {
@@ -31,41 +29,33 @@ impl Starts {
         }
         record.begin(dir.backend.random() | 1);
         write(dir, FILE, &record)?;
-        Ok(Starts { dir: dir.clone(), record: Mutex::new(record) })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        Ok(Starts { record: CachedFile::new(dir, FILE, record) })
     }
 
     pub(crate) fn own(&self) -> Start {
-        self.lock().own().clone()
+        self.record.get().own().clone()
     }
 
     /// Whether `node`'s process start is the one recorded for it.
     pub(crate) fn knows(&self, node: u64, start: &Start) -> bool {
-        self.lock().knows(node, start)
+        self.record.get().knows(node, start)
     }
 
     /// Records a process start of `node`, and removes nodes that are not in `known`. Returns `false` if that node's
     /// folder was rolled back.
     pub(crate) fn meet(&self, node: u64, start: &Start, known: &BTreeMap<u64, u64>) -> Result<bool, StoreError> {
-        let mut record = self.lock();
-        if !record.meet(node, start, Planted::NONE) {
-            return Ok(false);
-        }
-        if start.count > 0 {
-            record.keep(|node| known.contains_key(&node));
-            write(&self.dir, FILE, &*record)?;
-        }
-        Ok(true)
+        self.record.update(|record| {
+            let follows = record.meet(node, start, Planted::NONE);
+            if follows && start.count > 0 {
+                record.keep(|node| known.contains_key(&node));
+            }
+            follows
+        })
     }
 
     /// Marks this folder as rolled back, so that it is never used again.
     pub(crate) fn give_up(&self, why: &str) -> Result<(), StoreError> {
-        let mut record = self.lock();
-        record.set_back = Some(why.to_owned());
-        write(&self.dir, FILE, &*record)
+        self.record.update(|record| record.set_back = Some(why.to_owned()))
     }
 }
 
