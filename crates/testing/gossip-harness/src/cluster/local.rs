@@ -303,8 +303,10 @@ impl Cluster {
         let start = Instant::now();
         loop {
             // Report exited nodes first, because they may be why the others cannot serve.
+            let exited = self.nodes.iter_mut().find_map(|node| (!node.process.is_up()).then(|| node.name.clone()));
+            // This comes second, so that it includes a node that has only just exited.
             self.note_deaths();
-            if let Some(node) = self.nodes.iter_mut().find_map(|node| (!node.process.is_up()).then_some(&node.name)) {
+            if let Some(node) = exited {
                 let death = self
                     .deaths
                     .iter()
