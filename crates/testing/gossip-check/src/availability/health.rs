@@ -105,13 +105,14 @@ impl<'a> Health<'a> {
             return span.to;
         }
 
-        let promoted = self.serves_again(span).unwrap_or(i64::MAX).saturating_add(nanos(Excuse::Promotion.length()));
+        // Any fault may interrupt the transfer of the data, or the commit of the promotion.
+        let caught_up = self.serves_again(span).unwrap_or(i64::MAX);
+        let promoted = self.disturbed.end_of_gap(caught_up, nanos(Excuse::Promotion.length()));
         let later = self.committed.partition_point(|(time, _)| *time < promoted);
         // After a stall, the promotion is committed together with this write, and the node learns of both later.
         let applied = |&(time, index): &(i64, i64)| Some(self.first_serves(span, index)?.max(time));
         let observed = self.committed.get(later).and_then(applied).unwrap_or(i64::MAX);
 
-        // Any fault may interrupt the transfer of the data, or the commit of the promotion.
         let latest = self.disturbed.end_of_gap(span.to, Allowance::Joining.nanos());
         observed.min(latest)
     }

@@ -97,6 +97,11 @@ fn healthy_majorities(rows: &mut Rows) {
         let polled = if lag > 0 { run.lagging(7_000, "n1", true) } else { run.poll(7_000, "n1", "") };
         outage_without_n2(polled, 10_000)
     });
+    rows.limit(Excuse::Promotion, rule, [1_900, 2_100], |quiet| {
+        let paused = replaced().poll(4_000, "n1", "").nemesis(4_100, "pause :value [n1]");
+        let resumed = paused.nemesis(9_000 - quiet, "resume");
+        outage_without_n2(resumed.write(8_900, 9_000).poll(9_500, "n1", ""), 10_000)
+    });
     rows.limit(Allowance::Joining, rule, [29_900, 30_100], |quiet| outage_without_n2(replaced(), 3_000 + quiet));
 }
 
