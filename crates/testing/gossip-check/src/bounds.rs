@@ -47,7 +47,7 @@ pub enum Excuse {
     ElectionRoundTrips,
     /// The milliseconds by which a client may end a wait early, because it does not queue again for a shorter time.
     EarlyEnd,
-    /// The milliseconds without a fault until a new node that has caught up knows that it votes.
+    /// The milliseconds until a new node that has caught up knows that it votes, while all nodes are reachable.
     Promotion,
 }
 

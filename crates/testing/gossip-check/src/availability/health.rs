@@ -27,6 +27,8 @@ pub(crate) struct Health<'a> {
     pub(crate) spans: Vec<Span<'a>>,
     /// When any node had a fault that [`impairs`] it.
     disturbed: Periods,
+    /// When any node had a fault that [`disables`] it.
+    disabled: Periods,
     /// Each node's probes, in order of invocation.
     probes: HashMap<Name<'a>, Vec<Probe<'a>>>,
     /// For the time of each acknowledgement, the highest log index acknowledged until then.
@@ -54,7 +56,8 @@ impl<'a> Health<'a> {
         let large_writes = calls.iter().filter(|call| call.f() == LARGE_WRITE && !call.failed()).copied().collect();
         let spans = spans(ops);
         let disturbed = spans.iter().filter(|span| impairs(span)).map(|span| (span.from, span.to)).collect();
-        Health { spans, disturbed, probes, committed, large_writes, extra_election_timeout }
+        let disabled = spans.iter().filter(|span| disables(span)).map(|span| (span.from, span.to)).collect();
+        Health { spans, disturbed, disabled, probes, committed, large_writes, extra_election_timeout }
     }
 
     /// The basis for [`Bound::under`]: no fault, but this cluster's election timeout.
@@ -105,14 +108,15 @@ impl<'a> Health<'a> {
             return span.to;
         }
 
-        // Any fault may interrupt the transfer of the data, or the commit of the promotion.
+        // The leader promotes a node only after it has heard that the node caught up.
         let caught_up = self.serves_again(span).unwrap_or(i64::MAX);
-        let promoted = self.disturbed.end_of_gap(caught_up, nanos(Excuse::Promotion.length()));
+        let promoted = self.disabled.end_of_gap(caught_up, nanos(Excuse::Promotion.length()));
         let later = self.committed.partition_point(|(time, _)| *time < promoted);
         // After a stall, the promotion is committed together with this write, and the node learns of both later.
         let applied = |&(time, index): &(i64, i64)| Some(self.first_serves(span, index)?.max(time));
         let observed = self.committed.get(later).and_then(applied).unwrap_or(i64::MAX);
 
+        // Any fault may interrupt the transfer of the data, or the commit of the promotion.
         let latest = self.disturbed.end_of_gap(span.to, Allowance::Joining.nanos());
         observed.min(latest)
     }

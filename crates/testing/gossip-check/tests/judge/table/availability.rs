@@ -102,6 +102,9 @@ fn healthy_majorities(rows: &mut Rows) {
         let resumed = paused.nemesis(9_000 - quiet, "resume");
         outage_without_n2(resumed.write(8_900, 9_000).poll(9_500, "n1", ""), 10_000)
     });
+    rows.limit(Excuse::Promotion, rule, [1_900, 2_100], |delay| {
+        outage_without_n2(commit_after(delay).nemesis(1_000, NARROW_LINKS).poll(7_000, "n1", ""), 10_000)
+    });
     rows.limit(Allowance::Joining, rule, [29_900, 30_100], |quiet| outage_without_n2(replaced(), 3_000 + quiet));
 }
 
@@ -216,6 +219,10 @@ fn elections(rows: &mut Rows) {
     let rule = Rule::Election;
     rows.limit(Bound::Settling, rule, [4_900, 5_100], |delay| restart(election(10_000 + delay)));
     rows.limit(Allowance::Reconnection, rule, [4_900, 5_100], |delay| restart(election(10_000 + delay)));
+    rows.limit(Excuse::Promotion, rule, [1_900, 2_100], |delay| {
+        let replaced = election(15_000).nemesis(2_000, "shrink :value [n1]").nemesis(3_000, "grow :value [n1]");
+        replaced.poll(4_000, "n1", "").write(5_000, 4_000 + delay).poll(7_000, "n1", "")
+    });
     rows.limit(Allowance::Recording, rule, [900, 1_100], |delay| {
         election(9_900).nemesis(10_000 + delay, "kill :value [n2]")
     });
