@@ -186,6 +186,7 @@ install_unbound() {
 check_zones() {
     local name
     trap stop_jobs EXIT
+    conda_tool kube-scheduler 1.34.3 kubernetes-server
     start_kubernetes "$scratch/zones"
     kube-scheduler --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false >"$scratch/zones/scheduler.log" 2>&1 &
     # The scheduler would otherwise prefer the larger machines.
