@@ -6,6 +6,7 @@ start_kubernetes() {
     local folder=$1 token=$RANDOM$RANDOM$RANDOM$RANDOM etcd=http://127.0.0.1:23790 port=16443
     conda_tool etcd 3.4.16
     conda_tool kube-apiserver 1.34.3 kubernetes-server
+    conda_tool kube-controller-manager 1.34.3 kubernetes-server
     conda_tool kubectl 1.34.3 kubernetes-client
     conda_tool helm 4.2.0 kubernetes-helm
     mkdir "$folder"

@@ -186,8 +186,8 @@ install_unbound() {
 check_zones() {
     local name
     trap stop_jobs EXIT
-    conda_tool kube-scheduler 1.34.3 kubernetes-server
     start_kubernetes "$scratch/zones"
+    conda_tool kube-scheduler 1.34.3 kubernetes-server
     kube-scheduler --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false >"$scratch/zones/scheduler.log" 2>&1 &
     # The scheduler would otherwise prefer the larger machines.
     for name in a1 a2 a3; do add_machine "$name" a 64; done
