@@ -1,8 +1,12 @@
 //! Jobs with bad items and broken machines.
 
+use std::process::Child;
+use std::time::Duration;
+
 use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Options};
 use gossip_common::job::ShardState;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::fixture::{Fixture, expect_exit, runs, sorted_numbers, until};
 
@@ -75,7 +79,7 @@ fn a_machine_that_breaks_leaves_its_items_to_another() {
     let breaking = fixture.worker("--worker breaking --tries 1", script).spawn().unwrap();
     until("an item has failed", || !fixture.file("failed").is_empty());
     // Without the other worker, the item would be parked after 2 s.
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    std::thread::sleep(Duration::from_secs(3));
     fixture.write("go", "");
     expect_exit(0, good.wait_with_output());
     expect_exit(0, breaking.wait_with_output());
@@ -92,10 +96,52 @@ async fn a_worker_that_holds_its_leases_only_briefly_counts_as_active() {
         let key = guard.grant().cursor.as_ref().map_or(&guard.range().start, |cursor| &cursor.key).clone();
         let token = ShardState { completed: true, ..ShardState::default() }.encode();
         guard.complete(client.op_id(), Some(Cursor { key, token })).await.unwrap();
-        tokio::time::sleep(std::time::Duration::from_millis(400)).await;
+        sleep(Duration::from_millis(400)).await;
         assert_eq!(failed(&fixture, &["item"]), json!([]));
     }
     expect_exit(0, breaking.wait_with_output());
+}
+
+/// Starts a worker that fails its item once the file `go` exists.
+fn broken_worker(fixture: &Fixture) -> Child {
+    let script = "touch started; until [ -e go ]; do sleep 0.05; done; exit 1";
+    let broken = fixture.worker("--worker broken --tries 1", script).spawn().unwrap();
+    until("the broken worker is busy", || fixture.folder.path().join("started").exists());
+    broken
+}
+
+/// Starts a worker whose claim queues after that of the broken worker, which first leaves its item to others for 2 s.
+async fn later_good_worker(fixture: &Fixture) -> Child {
+    sleep(Duration::from_secs(3)).await;
+    let good = fixture.worker("--worker good", "true").spawn().unwrap();
+    sleep(Duration::from_secs(2)).await;
+    good
+}
+
+#[tokio::test]
+async fn an_item_is_offered_again_after_an_unresponsive_worker_has_held_it() {
+    let fixture = Fixture::with_job("--ids 0..1");
+    let client = Client::lazy(vec![fixture.node.process.address.clone()], Options::default()).unwrap();
+    let broken = broken_worker(&fixture);
+    fixture.write("go", "");
+    let minute = Duration::from_secs(60);
+    let grant = client.claim(client.op_id(), "r", "unresponsive", minute, minute).await.unwrap();
+    let good = later_good_worker(&fixture).await;
+    client.release(client.op_id(), "r", &grant.lease).await.unwrap();
+    expect_exit(0, good.wait_with_output());
+    expect_exit(0, broken.wait_with_output());
+}
+
+#[tokio::test]
+async fn an_item_is_offered_again_after_a_pause_of_the_job() {
+    let fixture = Fixture::with_job("--ids 0..1");
+    let broken = broken_worker(&fixture);
+    fixture.node.json("run limit r 0");
+    fixture.write("go", "");
+    let good = later_good_worker(&fixture).await;
+    fixture.node.json("run limit r none");
+    expect_exit(0, good.wait_with_output());
+    expect_exit(0, broken.wait_with_output());
 }
 
 #[test]
@@ -164,7 +210,7 @@ fn a_success_that_started_before_a_failure_does_not_blame_the_item() {
         "if mkdir once; then until [ -s failed ]; do sleep 0.05; done; sleep 0.2; else echo >> failed; exit 1; fi";
     let breaking = fixture.worker("--worker breaking -j 2 --tries 2", script).spawn().unwrap();
     until("an item has had its tries", || fixture.file("failed").lines().count() >= 2);
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    std::thread::sleep(Duration::from_secs(1));
     fixture.write("go", "");
     expect_exit(0, good.wait_with_output());
     expect_exit(0, breaking.wait_with_output());

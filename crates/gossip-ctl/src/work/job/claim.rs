@@ -2,6 +2,8 @@
 
 mod other_command;
 
+use std::time::Instant;
+
 use gossip_client::{Consistency, Error, LeaseGuard, ShardStatus, ShardSummary};
 use gossip_common::job::ShardState;
 
@@ -23,10 +25,13 @@ pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Opti
             None => None,
         }
     };
+    let started = Instant::now();
     let guard = match cx.worker.shutdown.unless_stopping(preferred).await {
         Some(Some(guard)) => Some(guard),
         _ => cx.worker.claim().await?,
     };
+    cx.health.record_claim(started.elapsed());
+
     if guard.is_none() && cx.worker.shutdown.signal().is_none() {
         other_command::check_at_end(cx).await;
     }

@@ -22,6 +22,12 @@ const LIMIT_AFTER_SUCCESS: u32 = 100;
 /// How long a deferred item is left unleased, so that another worker can claim it.
 const OFFER_TIME: Duration = Duration::from_secs(2);
 
+/// A claim that takes this long has waited in a queue, or for the end of an outage.
+const LONG_CLAIM: Duration = Duration::from_secs(1);
+
+/// How often long claims restart one offer. There is a limit, because every claim is long on a very slow cluster.
+const MAX_RESTARTS: u32 = 3;
+
 #[derive(Debug, Default)]
 pub(super) struct Health {
     successes: Cell<u64>,
@@ -42,6 +48,8 @@ struct Offer {
     since: Instant,
     /// The number of completed shards in the run when the period began, if known.
     done_shards: Option<u64>,
+    /// How often a long claim has restarted the period.
+    restarts: u32,
 }
 
 impl Health {
@@ -102,7 +110,19 @@ impl Health {
     }
 
     pub(super) fn restart_offer(&self, shard: &str, done_shards: Option<u64>) {
-        self.offered.borrow_mut().insert(shard.into(), Offer { since: Instant::now(), done_shards });
+        self.offered.borrow_mut().insert(shard.into(), Offer { since: Instant::now(), done_shards, restarts: 0 });
+    }
+
+    /// Restarts the offers during which a claim has waited, because no other worker could claim their shards either.
+    /// The job may have been paused, or a shard may have been granted to a worker that was cut off.
+    pub(super) fn record_claim(&self, duration: Duration) {
+        for offer in self.offered.borrow_mut().values_mut() {
+            let overlap = duration.min(offer.since.elapsed());
+            if overlap >= LONG_CLAIM && offer.restarts < MAX_RESTARTS {
+                offer.since = Instant::now();
+                offer.restarts += 1;
+            }
+        }
     }
 
     /// Whether any shard may have been completed while this deferred shard was left to other workers.
