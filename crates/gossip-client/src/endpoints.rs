@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::future::{Either, FutureExt, select};
 use gossip_tls::Dialer;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tonic::transport::{Channel, Endpoint};
 
 use self::failing::Failing;
@@ -20,7 +20,7 @@ use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::flow::Flow;
-use crate::learned::{Cluster, Learned};
+use crate::learned::{Cluster, FOLLOWER_DELAY, Learned};
 
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +85,8 @@ struct State {
     learned: Learned,
     /// The connection of the last successful call, and the task that began to follow the members there.
     follower: (Weak<Connection>, JoinSet<()>),
+    /// When that task sends its first request.
+    follower_start: Instant,
     /// Whether that task has lost its node. Its pauses then grow.
     is_follower_searching: bool,
     /// The remaining time budget for releasing leases at runtime shutdown.
@@ -139,6 +141,7 @@ impl Pool {
             switches: 0,
             learned: Learned::default(),
             follower: Default::default(),
+            follower_start: Instant::now(),
             is_follower_searching: false,
             last_wait: LAST_WAIT,
         });
@@ -203,8 +206,14 @@ impl Pool {
         let ends_outage = std::mem::take(&mut state.switches) > 0;
         if state.follower.0.as_ptr() != Arc::as_ptr(connection) || ends_outage && state.is_follower_searching {
             let _entered = self.background.get().map(Handle::enter);
+            // A delay is never extended, or a client that keeps changing its node would not learn the members.
+            if state.follower_start <= Instant::now() {
+                state.follower_start = Instant::now() + FOLLOWER_DELAY;
+            }
+
             let mut task = JoinSet::new();
-            task.spawn(follow());
+            let follower = follow();
+            task.spawn(sleep_until(state.follower_start).then(|()| follower));
             state.follower = (Arc::downgrade(connection), task);
             state.is_follower_searching = false;
         }

@@ -13,11 +13,9 @@ use tonic::transport::Channel;
 
 use crate::bytes_codec::LARGEST_ANSWER;
 use crate::endpoints::Pool;
-use crate::learned::{Cluster, PROBE_INTERVAL};
+use crate::learned::{Cluster, FOLLOWER_DELAY, PROBE_INTERVAL};
 use crate::token::Token;
 
-/// A short-lived client sends nothing, and after a fail-over the calls come first.
-const START_DELAY: Duration = Duration::from_secs(1);
 /// The pause between requests doubles while they bring nothing new, as those to a node up to 0.6.0 do.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -37,11 +35,10 @@ impl Follower {
 
     /// Begins at `first`. If that node stops, it continues at any other that is known.
     pub(crate) async fn run(mut self, first: String) {
-        sleep(START_DELAY).await;
         self.follow(&first).await;
 
         // The calls have lost that node too. The first one that succeeds elsewhere replaces this task.
-        sleep(START_DELAY).await;
+        sleep(FOLLOWER_DELAY).await;
         while let Some(addresses) = self.pool.upgrade().map(|pool| pool.start_follower_search()) {
             // A redirect may have led to the first node, and the client may not know it as a member yet.
             let redirected = Some(&first).filter(|first| !addresses.contains(first));

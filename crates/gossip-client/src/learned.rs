@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+/// The delay before a client asks for the members. A short-lived client sends nothing, and after a fail-over the calls
+/// come first.
+pub(crate) const FOLLOWER_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Identifies a cluster. Those with the same flags have the same id, but were founded at different times.

@@ -237,6 +237,20 @@ async fn the_end_of_an_outage_restarts_only_a_follower_that_has_lost_its_node() 
     assert!(starts_follower());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_change_of_node_does_not_postpone_the_follower() {
+    let pool = pool(&["a:1", "b:1"]).unwrap();
+    let zero = Instant::now();
+    let starts = Arc::new(Mutex::new(Vec::new()));
+    for address in ["a:1", "b:1"].into_iter().cycle().take(6) {
+        let starts = Arc::clone(&starts);
+        let follow = || async move { starts.lock().unwrap().push((zero.elapsed().as_millis(), address)) };
+        pool.note_served(&pool.connection(address).unwrap(), false, follow);
+        sleep(Duration::from_millis(400)).await;
+    }
+    assert_eq!(*starts.lock().unwrap(), [(1_000, "a:1"), (2_200, "b:1")]);
+}
+
 #[tokio::test]
 async fn one_dead_connection_makes_the_pool_replace_the_others() {
     let reset = Arc::new(Notify::new());
