@@ -116,9 +116,11 @@ impl Health {
     /// Restarts the offers during which a claim has waited, because no other worker could claim their shards either.
     /// The job may have been paused, or a shard may have been granted to a worker that was cut off.
     pub(super) fn record_claim(&self, duration: Duration) {
+        if duration < LONG_CLAIM {
+            return;
+        }
         for offer in self.offered.borrow_mut().values_mut() {
-            let overlap = duration.min(offer.since.elapsed());
-            if overlap >= LONG_CLAIM && offer.restarts < MAX_RESTARTS {
+            if offer.since.elapsed() >= LONG_CLAIM && offer.restarts < MAX_RESTARTS {
                 offer.since = Instant::now();
                 offer.restarts += 1;
             }
