@@ -1,5 +1,6 @@
 //! Node selection and the connection pool.
 
+mod address;
 mod failing;
 
 use std::collections::HashMap;
@@ -13,8 +14,9 @@ use gossip_tls::Dialer;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
+use self::address::{bare, endpoint};
 use self::failing::Failing;
 use crate::background;
 use crate::connection::Connection;
@@ -107,9 +109,6 @@ pub const LAST_WAIT: Duration = Duration::from_secs(1);
 /// Leader hints add connections to addresses outside the configured endpoints. When the pool exceeds this size, those
 /// extra connections are dropped.
 const MOST_CHANNELS: usize = 64;
-
-/// How many cancelled calls are tracked, so that their late responses are recognized.
-const GIVEN_UP: usize = 1_024;
 
 /// The delay before an unresponsive address is first probed. It doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -465,30 +464,6 @@ impl State {
         })
         .collect()
     }
-}
-
-fn bare(address: &str) -> &str {
-    address.trim().trim_start_matches("http://").trim_end_matches('/')
-}
-
-fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
-    // Keepalive pings detect a peer that disappeared without closing the connection, so in-flight
-    // calls fail instead of hanging.
-    const PING: Duration = Duration::from_secs(5);
-    let bad = |why: String| Error::own("INVALID_ARGUMENT", true, format!("endpoint `{address}`: {why}"));
-    let in_brackets = address.starts_with('[');
-    if !in_brackets && address.matches(':').count() > 1 {
-        return Err(bad("expected host:port, with an IPv6 address in brackets, as in [::1]:7001".into()));
-    }
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| bad(e.to_string()))?;
-    if endpoint.uri().port_u16().is_none_or(|port| port == 0) || address.contains(['@', '=']) {
-        return Err(bad("expected host:port".into()));
-    }
-    let endpoint = endpoint.connect_timeout(connect).tcp_nodelay(true);
-    let endpoint = endpoint.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
-    // A cancelled call can still get a late response. By default, the connection, which carries all renewals, closes
-    // after a total of 1,024 such responses.
-    Ok(endpoint.http2_max_concurrent_reset_streams(GIVEN_UP).http2_max_local_error_reset_streams(None::<usize>))
 }
 
 #[cfg(test)]
