@@ -72,6 +72,8 @@ struct State {
     silent: HashMap<String, Unresponsive>,
     /// The address in the last leader hint, if it was unresponsive then.
     unreachable_leader: Option<String>,
+    /// Until when that address is expected to respond again, because the client's own link seems to have failed.
+    leader_expected_until: Option<Instant>,
     /// Which node sent the last leader hint, and when.
     hinted_by: Option<(String, Instant)>,
     /// When a node last committed a write itself.
@@ -114,6 +116,9 @@ const MOST_CHANNELS: usize = 64;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long the leader may take to answer a probe once the client's own link works again.
+const PROBE_TIME: Duration = Duration::from_millis(500);
+
 impl Pool {
     /// Creates a pool without connecting. Each endpoint is `host:port` or `http://host:port`, or a
     /// comma-separated list of these.
@@ -132,6 +137,7 @@ impl Pool {
             channels: HashMap::new(),
             silent: HashMap::new(),
             unreachable_leader: None,
+            leader_expected_until: None,
             hinted_by: None,
             leader_found: None,
             failing: HashMap::new(),
@@ -222,6 +228,12 @@ impl Pool {
         self.lock().leader_found.is_some_and(|found| found >= time)
     }
 
+    /// Whether calls are forwarded now, but will probably reach the leader itself in a moment.
+    pub(crate) fn expects_leader(&self) -> bool {
+        let state = self.lock();
+        state.is_leader_silent() && state.leader_expected_until.is_some_and(|until| Instant::now() < until)
+    }
+
     /// Records that the follower has lost its node, and returns the addresses to try next.
     pub(crate) fn start_follower_search(&self) -> Vec<String> {
         self.lock().is_follower_searching = true;
@@ -291,6 +303,8 @@ impl Pool {
                 // The client's own link may have failed, so the first such hint is a reason to probe at once.
                 if let Some(silence) = state.silent.get_mut(&leader).filter(|_| earlier.as_ref() != Some(&leader)) {
                     silence.look_at = Instant::now();
+                    let is_expected = state.is_lost_with_others(&leader);
+                    state.leader_expected_until = is_expected.then(|| Instant::now() + PROBE_TIME);
                 }
                 state.leave(&from, &self.endpoints);
                 if !forward {
@@ -443,9 +457,17 @@ impl State {
     /// Whether the client is still at the node that has just named an unresponsive leader. An older hint does not
     /// count, because that node may lead by now, or another endpoint may respond again.
     fn would_redirect_to_silent_leader(&self) -> bool {
-        let is_leader_silent = self.unreachable_leader.as_ref().is_some_and(|leader| self.silent.contains_key(leader));
         let recent = self.hinted_by.as_ref().filter(|(_, at)| at.elapsed() < LONGEST_PAUSE);
-        is_leader_silent && recent.is_some_and(|(from, _)| *from == self.favourite)
+        self.is_leader_silent() && recent.is_some_and(|(from, _)| *from == self.favourite)
+    }
+
+    fn is_leader_silent(&self) -> bool {
+        self.unreachable_leader.as_ref().is_some_and(|leader| self.silent.contains_key(leader))
+    }
+
+    /// Whether this unresponsive address has worked before, and is not the only one that is unresponsive.
+    fn is_lost_with_others(&self, address: &str) -> bool {
+        self.silent.len() > 1 && self.channels.get(address).is_some_and(|connection| connection.has_responded())
     }
 
     /// Whether no endpoint responds, or each has had a turn since the last success.

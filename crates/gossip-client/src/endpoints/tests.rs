@@ -170,6 +170,32 @@ async fn a_node_that_has_just_named_an_unreachable_leader_is_asked_to_forward_at
     assert!(!pool.choose(Direction::Stay).forward, "that node may lead by now");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_leader_is_expected_back_only_briefly_and_after_an_outage_of_the_own_link() {
+    let after_hint = |has_responded: bool, silent: &[&str]| {
+        let pool = pool(&["leader:1", "follower:2"]).unwrap();
+        let connection = pool.connection("leader:1").unwrap();
+        if has_responded {
+            connection.note_outcome(&Ok(()));
+        }
+        silent.iter().for_each(|address| pool.is_silent(address));
+        pool.choose(to("leader:1", "follower:2"));
+        pool
+    };
+    assert!(!after_hint(true, &["leader:1"]).expects_leader(), "only the route to the leader has failed");
+    assert!(!after_hint(false, &["leader:1", "follower:2"]).expects_leader(), "the leader may be behind NAT");
+
+    let pool = after_hint(true, &["leader:1", "follower:2"]);
+    assert!(pool.expects_leader());
+    pool.answers("leader:1");
+    assert!(!pool.expects_leader());
+
+    let pool = after_hint(true, &["leader:1", "follower:2"]);
+    tokio::time::advance(PROBE_TIME).await;
+    pool.choose(to("leader:1", "follower:2"));
+    assert!(!pool.expects_leader(), "a repeated hint must not extend the wait");
+}
+
 /// Starts a server behind a firewall. The connections that are open at a `reset` stay silent afterwards.
 async fn server_behind_firewall(reset: Arc<Notify>) -> String {
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
