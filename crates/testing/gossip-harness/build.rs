@@ -15,7 +15,7 @@ fn compile(source: &str, name: &str) -> Result<(), Box<dyn Error>> {
         // Write an empty file. The nemesis then reports that the library was not loaded.
         return Ok(std::fs::write(library, "")?);
     }
-    let compiler = cc::Build::new().warnings(true).extra_warnings(true).try_get_compiler()?;
+    let compiler = cc::Build::new().std("c23").warnings(true).extra_warnings(true).try_get_compiler()?;
     let status = compiler.to_command().args(["-shared", source, "-o"]).arg(&library).status()?;
     if status.success() { Ok(()) } else { Err(format!("compiling {source}: {status}").into()) }
 }

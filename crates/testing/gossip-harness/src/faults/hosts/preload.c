@@ -5,6 +5,7 @@
 //   HOST_JUMP_S     how far the wall clock jumps, forwards and back in turn
 //
 // Both clocks are functions of the real ones, so all processes of a host agree on the time.
+#define _DEFAULT_SOURCE
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +14,8 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { JUMP_INTERVAL_S = 3, NANOS_PER_SECOND = 1000000000 };
+constexpr int JUMP_INTERVAL_S = 3;
+constexpr int NANOS_PER_SECOND = 1'000'000'000;
 
 static const char *ports = "";
 static long drift_ppm;
@@ -24,7 +26,7 @@ static const char *variable(const char *name) {
     return value ? value : "";
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start(void) {
     ports = variable("HOST_PORTS");
     drift_ppm = atol(variable("HOST_DRIFT_PPM"));
     jump_s = atol(variable("HOST_JUMP_S"));

@@ -24,7 +24,8 @@
 #include <linux/stat.h>
 #endif
 
-enum { BLOCK = 65536, ID_LENGTH = 64 };
+constexpr int BLOCK = 65536;
+constexpr int ID_LENGTH = 64;
 
 static const char *root;
 // A pattern of paths whose syncs are ignored. Used to plant a missing-sync bug.
@@ -32,7 +33,7 @@ static const char *ignored;
 static char records[PATH_MAX];
 
 // A record that is silently lost would look like a bug in the program under test.
-static void require(int is_ok, const char *what) {
+static void require(bool is_ok, const char *what) {
     if (is_ok) return;
     fprintf(stderr, "power-loss recorder: %s: %s\n", what, strerror(errno));
     _exit(99);
@@ -44,7 +45,7 @@ static int open_records(void) {
     return directory;
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start(void) {
     root = getenv("POWER_LOSS_ROOT");
     ignored = getenv("POWER_LOSS_IGNORE");
     if (!root) return;
@@ -56,18 +57,18 @@ __attribute__((constructor)) static void start(void) {
     close(directory);
 }
 
-// Inode numbers are reused, so the identity includes the birth time. Returns 0 if the entry is gone.
-static int identify(int fd, const char *name, char id[ID_LENGTH]) {
+// Inode numbers are reused, so the identity includes the birth time. Returns false if the entry is gone.
+static bool identify(int fd, const char *name, char id[ID_LENGTH]) {
     struct statx status;
     int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW;
     if (syscall(SYS_statx, fd, name, flags, STATX_TYPE | STATX_INO | STATX_BTIME, &status) != 0) {
         require(errno == ENOENT, "statx");
-        return 0;
+        return false;
     }
     unsigned long long born = 0;
     if (status.stx_mask & STATX_BTIME) born = status.stx_btime.tv_sec * 1000000000ULL + status.stx_btime.tv_nsec;
     snprintf(id, ID_LENGTH, "%c%llu-%llu", S_ISDIR(status.stx_mode) ? 'd' : 'f', (unsigned long long)status.stx_ino, born);
-    return 1;
+    return true;
 }
 
 // Copies the blocks that differ. A kill in between leaves a torn write, as a power loss during a sync does.
@@ -121,8 +122,8 @@ static int sync_or_record(int fd, long system_call) {
     char link[32], path[PATH_MAX] = "", id[ID_LENGTH];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     size_t length = root ? strlen(root) : 0;
-    int is_below_root = root && readlink(link, path, sizeof path - 1) > 0 && strncmp(path, root, length) == 0 &&
-                        (path[length] == '/' || path[length] == 0);
+    bool is_below_root = root && readlink(link, path, sizeof path - 1) > 0 && strncmp(path, root, length) == 0 &&
+                         (path[length] == '/' || path[length] == 0);
     if (!is_below_root) return syscall(system_call, fd);
     if (ignored && fnmatch(ignored, path, 0) == 0) return 0;
 
