@@ -88,7 +88,7 @@ services:
   # Only docker/programs starts it.
   builder:
     profiles: [build]
-    image: ${GOSSIP_BUILDER_BASE:-rust:1.95.0-slim-trixie}
+    image: ${GOSSIP_BUILDER_BASE:-rust:1.100.1-slim-trixie}
     init: true
     network_mode: bridge
     working_dir: /gossip-rs

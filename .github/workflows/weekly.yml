@@ -39,8 +39,6 @@ jobs:
       - run: tools/lint advisories
       - if: ${{ !cancelled() }}
         run: tools/ci state-machine
-      - if: ${{ !cancelled() }}
-        run: tools/ci minimum-rust
 
   each-crate:
     runs-on: ubuntu-24.04

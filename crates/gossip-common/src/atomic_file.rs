@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use fs4::fs_std::FileExt;
 use tempfile::NamedTempFile;
 
 /// The name prefix of temporary files.
@@ -38,7 +37,7 @@ impl AtomicFile {
         loop {
             let file = NamedTempFile::with_prefix_in(PREFIX, &directory)?;
             // On a file system without locks, no other process can lock and remove the file either.
-            let _ = FileExt::lock_exclusive(file.as_file());
+            let _ = file.as_file().lock();
             // Another process may have removed the file before we locked it.
             if file.as_file().metadata()?.nlink() > 0 {
                 return Ok(AtomicFile { file, directory, path });
@@ -71,7 +70,7 @@ fn remove_abandoned(directory: &Path) {
         if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
             && entry.file_type().is_ok_and(|kind| kind.is_file())
             && let Ok(file) = File::options().write(true).open(entry.path())
-            && FileExt::try_lock_exclusive(&file).unwrap_or(false)
+            && file.try_lock().is_ok()
         {
             let _ = fs::remove_file(entry.path());
         }

@@ -34,7 +34,7 @@ impl MemoryBudget {
     pub fn try_take(&self, bytes: usize) -> Option<Reserved> {
         let bytes = (bytes as u64).min(self.0.limit);
         let fits = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.0.limit);
-        self.0.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
+        self.0.used.try_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
         Some(Reserved { budget: self.clone(), bytes })
     }
 

@@ -24,8 +24,8 @@ mod tests {
     fn encoding_equals_that_of_a_plain_vector() {
         for length in [0, 1, 127, 128, 70_000] {
             let plain: Vec<u8> = (0..length).map(|n| n as u8).collect();
-            let bytes = postcard::to_stdvec(&plain).unwrap();
-            assert_eq!(postcard::to_stdvec(&Wrapper(plain.clone())).unwrap(), bytes);
+            let bytes = postcard::to_vec(&plain).unwrap();
+            assert_eq!(postcard::to_vec(&Wrapper(plain.clone())).unwrap(), bytes);
             let back: Wrapper = postcard::from_bytes(&bytes).unwrap();
             assert!(back.0 == plain);
         }

@@ -104,20 +104,29 @@ fn check_name(field: &str, text: &str, max: usize, extra: &str) -> Result<(), In
 
 name!(
     /// A tenant: the namespace that owns runs.
-    TenantId, 128, "._-"
+    TenantId,
+    128,
+    "._-"
 );
 name!(
     /// One pass over a key space, unique within its tenant.
-    RunId, 128, "._-", RunId::LOCKS
+    RunId,
+    128,
+    "._-",
+    RunId::LOCKS
 );
 name!(
     /// A holder of leases; often a host or pod name.
-    WorkerId, 253, "._-:/@"
+    WorkerId,
+    253,
+    "._-:/@"
 );
 name!(
     /// A shard, unique within its run. The caller names root shards, without `~`. The service names split children
     /// `ROOT~N`, where N is a per-run counter, so names do not grow with the split depth.
-    ShardId, 160, "._-:~"
+    ShardId,
+    160,
+    "._-:~"
 );
 
 impl RunId {

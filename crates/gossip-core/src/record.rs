@@ -14,6 +14,7 @@ mod salvage;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::encoding;
 use crate::mutants::{Mutant, Planted};
 
 pub use index::{LOG_PREFIXES, PARTS, RecordIndex, is_part, part, part_keys, read_part};
@@ -63,7 +64,7 @@ fn checksum(key: &[u8], payload: &[u8]) -> [u8; 4] {
 
 /// Serializes `value` and prepends its checksum for `key`.
 pub fn seal<T: Serialize>(key: &[u8], value: &T) -> Vec<u8> {
-    let mut bytes = postcard::to_extend(value, vec![0; 4]).expect("serializing into memory cannot fail");
+    let mut bytes = encoding::append(vec![0; 4], value);
     let sum = checksum(key, &bytes[4..]);
     bytes[..4].copy_from_slice(&sum);
     bytes
@@ -92,7 +93,7 @@ pub fn open_bytes<'a>(key: &[u8], value: &'a [u8], planted: Planted) -> Result<&
 /// # Errors
 /// Its checksum does not match, or another build wrote it.
 pub fn open<T: DeserializeOwned>(key: &[u8], value: &[u8], planted: Planted) -> Result<T, Damaged> {
-    postcard::from_bytes(open_bytes(key, value, planted)?)
+    encoding::read(open_bytes(key, value, planted)?)
         .map_err(|e| Damaged(format!("record {} cannot be read: {e}", key.escape_ascii())))
 }
 

@@ -170,7 +170,8 @@ impl Failure {
             Failure::Command(code) => ExitCode::from(*code),
             Failure::LockLost(message) => local("LOCK_LOST", message, Exit::LockLost),
             Failure::NotLocked(error) => {
-                Failure::Call { error: error.clone(), op: None }.report(json, err);
+                // A lock has its own exit codes.
+                let _ = Failure::Call { error: error.clone(), op: None }.report(json, err);
                 if error.kind() == Reason::LeaseHeld { Exit::LockHeld } else { Exit::LockFailed }.into()
             }
             Failure::Call { error, op } => {

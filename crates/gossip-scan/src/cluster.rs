@@ -138,7 +138,7 @@ impl ScanSpec {
             ("rules.json", Some(inputs.rules.json())),
             ("key", Some(&key)),
             (IGNORE_LIST, inputs.ignore_list),
-            (REPOSITORIES, Some(repositories.as_str()).filter(|_| !inputs.repositories.is_empty())),
+            (REPOSITORIES, (!inputs.repositories.is_empty()).then_some(repositories.as_str())),
         ];
         for (name, text) in files.into_iter().filter_map(|(name, text)| Some((name, text?))) {
             place.write(name, text.as_bytes()).map_err(failed(&place))?;

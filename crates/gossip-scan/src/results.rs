@@ -6,11 +6,10 @@ use crate::page::{Cursor, FORMAT, Open, Page, PageName, SealError, check_format,
 use crate::scan::ENGINE_VERSION;
 use crate::source::SourceError;
 use crate::store::{HALF, ObservedETag, PageStore, StoreError, StoreLocation};
-use fs4::fs_std::FileExt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
@@ -119,10 +118,11 @@ impl Results {
             StoreLocation::Folder(folder) => Some(File::create(folder.path().join("lock")).map_err(failed)?),
             StoreLocation::Bucket(..) => None,
         };
-        if let Some(lock) = &lock
-            && !lock.try_lock_exclusive().map_err(failed)?
-        {
-            return Err(ResultsError::InUse(place.to_string()));
+        if let Some(lock) = &lock {
+            lock.try_lock().map_err(|error| match error {
+                TryLockError::WouldBlock => ResultsError::InUse(place.to_string()),
+                TryLockError::Error(error) => failed(error),
+            })?;
         }
         // Read the state again: another scan may have ended just before this process got the lock.
         let (state, seen) = match place.see(STATE).map_err(failed)? {

@@ -59,6 +59,7 @@ const NEVER: u64 = 1 << 30;
 type Response = Pin<Box<dyn Future<Output = Result<u32, Error>>>>;
 
 /// An attempt whose outcome arrives after `delay`. It is overdue after `time`.
+#[expect(clippy::result_large_err, reason = "it has the signature of `Client::attempt`")]
 async fn respond(
     last_commit: &LastCommit,
     time: Duration,

@@ -87,7 +87,7 @@ async fn a_lost_lease_is_released_only_after_both_its_drop_and_its_notice_period
         let end = guard.believed_until();
         clock.to(if is_dropped_first { end.before(Duration::from_millis(1)) } else { end });
         assert_eq!(guard.lost().await, Lost::Unconfirmed);
-        let guard = Some(guard).filter(|_| !is_dropped_first);
+        let guard = (!is_dropped_first).then_some(guard);
         sleep(Duration::from_millis(200)).await;
         assert_eq!(node.methods(), ["acquire"]);
         clock.to(end);

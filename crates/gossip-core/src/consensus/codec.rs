@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::{Members, SnapshotData};
 use super::change_history::ChangeHistory;
+use crate::encoding::{append, read, take};
 use crate::ids::Stamp;
 use crate::level::Level;
 
@@ -29,10 +30,6 @@ pub(super) enum Logged<C> {
 
 fn with_format(format: u8, value: &impl Serialize) -> Vec<u8> {
     append(vec![format], value)
-}
-
-fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, bytes).expect("serializing into memory cannot fail")
 }
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -72,13 +69,9 @@ fn split_format(bytes: &[u8]) -> Result<(u8, &[u8]), String> {
     }
 }
 
-fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, String> {
-    postcard::from_bytes(bytes).map_err(|e| e.to_string())
-}
-
 /// Splits off the leading cluster level. Fails if it is higher than `knows`.
 fn split_level(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
-    let (level, rest) = postcard::take_from_bytes(bytes).map_err(|e| e.to_string())?;
+    let (level, rest) = take(bytes)?;
     if level > knows {
         return Err(format!("it has level {level}, and this build supports levels up to {knows}: start a newer build"));
     }
@@ -88,14 +81,14 @@ fn split_level(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
 /// Decodes the start of `bytes`, and returns the rest.
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), String> {
     match split_format(bytes)? {
-        (PLAIN, rest) => postcard::take_from_bytes(rest).map_err(|e| e.to_string()),
+        (PLAIN, rest) => Ok(take(rest)?),
         _ => Err("it has an unexpected cluster level".into()),
     }
 }
 
 pub(super) fn decode_entry<'a, C: Deserialize<'a>>(bytes: &'a [u8], knows: Level) -> Result<Logged<C>, String> {
     match split_format(bytes)? {
-        (PLAIN, rest) => read(rest).map(Logged::Command),
+        (PLAIN, rest) => Ok(Logged::Command(read(rest)?)),
         (_, rest) => split_level(rest, knows).map(|(level, _)| Logged::Raise(level)),
     }
 }

@@ -49,7 +49,7 @@ pub(super) enum Measurement {
 
 impl Measurement {
     pub(super) fn message(&self, from: NodeId, to: NodeId) -> Message {
-        let context = postcard::to_extend(self, Vec::new()).expect("serializing into memory cannot fail");
+        let context = postcard::to_vec(self).expect("serializing into memory cannot fail");
         Message { msg_type: MessageType::MsgCheckQuorum, from, to, context: context.into(), ..Message::default() }
     }
 }
@@ -113,7 +113,7 @@ pub(super) fn set_report(message: &mut Message, report: Report) {
 /// Replaces the entries of an append with their terms, from which the follower can still detect a diverged log.
 pub(super) fn omit_entries(message: &mut Message) {
     let terms: Vec<u64> = message.take_entries().iter().map(|entry| entry.term).collect();
-    message.context = postcard::to_allocvec(&terms).expect("numbers are serializable").into();
+    message.context = postcard::to_vec(&terms).expect("numbers are serializable").into();
 }
 
 /// The index and the term of each entry that an append omits.

@@ -268,6 +268,5 @@ impl Command {
 
 /// The size of a value's `postcard` encoding.
 pub(super) fn size(value: &impl Serialize) -> usize {
-    let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
-    size.expect("commands and rows are always serializable")
+    postcard::serialized_size(value).expect("commands and rows are always serializable")
 }

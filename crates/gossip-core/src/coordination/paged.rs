@@ -111,7 +111,7 @@ impl<'de, T: Clone + Deserialize<'de>> Deserialize<'de> for PagedVec<T> {
 
 #[cfg(test)]
 mod tests {
-    use postcard::{from_bytes, to_stdvec};
+    use postcard::{from_bytes, to_vec};
 
     use super::*;
 
@@ -121,14 +121,14 @@ mod tests {
         let mut plain = Vec::new();
         let mut clones = Vec::new();
         for step in 0..5 * PAGE {
-            clones.push((paged.clone(), to_stdvec(&plain).unwrap()));
+            clones.push((paged.clone(), to_vec(&plain).unwrap()));
             paged.push(step);
             plain.push(step);
             (paged[step / 2], plain[step / 2]) = (step, step);
         }
         for (clone, bytes) in clones {
-            assert_eq!(to_stdvec(&clone).unwrap(), bytes);
-            assert_eq!(to_stdvec(&from_bytes::<PagedVec<usize>>(&bytes).unwrap()).unwrap(), bytes);
+            assert_eq!(to_vec(&clone).unwrap(), bytes);
+            assert_eq!(to_vec(&from_bytes::<PagedVec<usize>>(&bytes).unwrap()).unwrap(), bytes);
         }
     }
 }

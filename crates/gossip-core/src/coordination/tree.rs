@@ -185,7 +185,7 @@ impl<K: Copy + Ord + Serialize, V: Clone + Serialize> Serialize for Tree<K, V> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use postcard::to_stdvec;
+    use postcard::to_vec;
     use rand::{RngExt, SeedableRng};
 
     use super::*;
@@ -207,11 +207,11 @@ mod tests {
             }
             assert_eq!(tree.get(&(key / 2)), plain.get(&(key / 2)));
             if step % 333 == 0 {
-                clones.push((tree.clone(), to_stdvec(&plain).unwrap()));
+                clones.push((tree.clone(), to_vec(&plain).unwrap()));
             }
         }
         for (clone, bytes) in clones {
-            assert_eq!(to_stdvec(&clone).unwrap(), bytes);
+            assert_eq!(to_vec(&clone).unwrap(), bytes);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::encoding;
 use crate::gossip::facts::{Delta, Invalid, Version};
 use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, MemberState, NodeId, ProbeMessage};
 
@@ -59,7 +60,7 @@ pub enum DecodeError {
     TooLong(usize),
     /// Not a valid encoding.
     #[error("not a gossip message: {0}")]
-    Malformed(#[from] postcard::Error),
+    Malformed(&'static str),
     /// The message is followed by extra bytes.
     #[error("{0} bytes after the end of a gossip message")]
     Trailing(usize),
@@ -71,7 +72,7 @@ pub enum DecodeError {
 impl Message {
     /// Encodes this message.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("messages are always serializable")
+        postcard::to_vec(self).expect("messages are always serializable")
     }
 
     /// Decodes and validates a peer's message.
@@ -79,7 +80,7 @@ impl Message {
         if bytes.len() > MAX_MESSAGE {
             return Err(DecodeError::TooLong(bytes.len()));
         }
-        let (message, rest) = postcard::take_from_bytes::<Message>(bytes)?;
+        let (message, rest) = encoding::take::<Message>(bytes).map_err(DecodeError::Malformed)?;
         if !rest.is_empty() {
             return Err(DecodeError::Trailing(rest.len()));
         }

@@ -269,7 +269,7 @@ fn an_entry_whose_lease_clock_goes_back_stops_the_node_with_a_reason() {
     let (term, index) = (status.term, status.last_index);
     // The format, the lease clock and the command.
     let stamped = |index, stamp: u64| {
-        let data = postcard::to_stdvec(&(1_u8, stamp, 9_i64)).unwrap().into();
+        let data = postcard::to_vec(&(1_u8, stamp, 9_i64)).unwrap().into();
         Entry { data, ..entry(index, term) }
     };
     let entries = vec![stamped(index + 1, 1_000_000), stamped(index + 2, 999_999)].into();

@@ -11,7 +11,7 @@ use crate::kit::*;
 fn name<T: serde::de::DeserializeOwned + std::fmt::Debug>(known: &'static [&'static str]) -> impl Strategy<Value = T> {
     let text = prop_oneof![8 => prop::sample::select(known).prop_map(String::from), 1 => ".{0,5}", 1 => "[a~.]{0,300}"];
     // Deserialize it as the log does, which bypasses validation.
-    text.prop_map(|text| postcard::from_bytes(&postcard::to_stdvec(&text).unwrap()).unwrap())
+    text.prop_map(|text| postcard::from_bytes(&postcard::to_vec(&text).unwrap()).unwrap())
 }
 
 fn any_key() -> impl Strategy<Value = Key> {

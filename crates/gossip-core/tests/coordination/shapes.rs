@@ -23,7 +23,7 @@ fn long_key(n: usize) -> Key {
 
 /// An unvalidated name, as a damaged or foreign log might contain.
 fn forged<T: serde::de::DeserializeOwned>(text: &str) -> T {
-    postcard::from_bytes(&postcard::to_stdvec(text).unwrap()).unwrap()
+    postcard::from_bytes(&postcard::to_vec(text).unwrap()).unwrap()
 }
 
 fn with_metadata(bytes: usize) -> ShardSpec {

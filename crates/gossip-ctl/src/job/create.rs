@@ -69,7 +69,7 @@ fn plan_list(kind: Kind, list: &List, metadata: String) -> Result<(Job, Vec<Shar
     let blocks = blocks::pack(&list.items, list.layout.as_ref())?;
     let items = blocks.last().map_or(0, |block| block.positions.end);
     let layout = list.layout.as_ref().map(Layout::encode).unwrap_or_default();
-    let input = format!("{:x}", Sha256::new().chain_update(layout).chain_update(&list.items).finalize());
+    let input = hex::encode(Sha256::new().chain_update(layout).chain_update(&list.items).finalize());
     let job = Job { gossip_job: FORMAT, kind, items, input, metadata, id: String::new() };
     let roots = blocks.into_iter().map(|block| root(&job, block.positions, block.bytes)).collect();
     Ok((job, roots))

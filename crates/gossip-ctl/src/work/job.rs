@@ -17,7 +17,6 @@ mod shell;
 pub(super) mod supervisor;
 pub(super) mod template;
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use gossip_client::{Consistency, Lost, RunStatus};
@@ -120,7 +119,7 @@ async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Fai
 
 /// Stops the worker when only parked shards remain, because a claim would wait for them forever. Also reports when the
 /// run is paused.
-async fn stop_when_only_failures_remain(worker: &Worker) -> Infallible {
+async fn stop_when_only_failures_remain(worker: &Worker) -> ! {
     let mut was_paused = false;
     let mut consistency = Consistency::Stale;
     loop {

@@ -5,7 +5,6 @@ mod hold;
 pub(super) mod supervisor;
 mod until_eof;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -118,7 +117,7 @@ fn not_locked(args: &Lock, error: Error) -> Failure {
     Failure::NotLocked(Box::new(Error { message, ..error }))
 }
 
-async fn explain_waiting(args: &Lock) -> Infallible {
+async fn explain_waiting(args: &Lock) -> ! {
     if !args.quiet && io::stderr().is_terminal() {
         sleep(SILENT_WAIT).await;
         warn(&format!("waiting for the lock {}; `{GOSSIPCTL} locks` shows its holder", printable(&args.name)));

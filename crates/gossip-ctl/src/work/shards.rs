@@ -1,7 +1,6 @@
 //! The worker loop for a run whose shards were registered by hand: one command per shard.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use gossip_client::{Consistency, Finish, LeaseGuard, RunInfo};
@@ -127,7 +126,7 @@ fn log_outcome(worker: &Worker, guard: &LeaseGuard, end: &str, reason: &str) {
 }
 
 /// Logs why the worker is idle: the remaining shards are leased or parked. Also ends a backoff when the run has ended.
-async fn explain_waiting(worker: &Worker, busy: &Cell<u32>) -> Infallible {
+async fn explain_waiting(worker: &Worker, busy: &Cell<u32>) -> ! {
     let mut last_printed = String::new();
     loop {
         sleep(SILENT_WAIT).await;

@@ -44,7 +44,7 @@ impl Walker<'_> {
     ) -> io::Result<()> {
         let mut inventory = Inventory::default();
         for index in 0..archive.len() {
-            let name = archive.name_for_index(index).unwrap_or_default().to_owned();
+            let name = archive.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
             match archive.by_index(index) {
                 Ok(entry) => {
                     let name = entry.name_raw().to_vec();

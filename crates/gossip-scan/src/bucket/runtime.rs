@@ -1,7 +1,7 @@
 //! Provides `reqsign` with our HTTP client, hashes and file access. Its futures block, so they need no async runtime.
 
 use bytes::Bytes;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use reqsign_core::crypto::CryptoProvider;
 use reqsign_core::{Context, Error, FileRead, HttpSend, OsEnv, Result};
 use sha2::{Digest, Sha256};

@@ -271,7 +271,8 @@ fn is_text(bytes: &[u8]) -> bool {
 
 /// Mostly Latin UTF-16LE, as in PowerShell's encoded commands.
 fn is_utf16(bytes: &[u8]) -> bool {
-    let latin = bytes.chunks_exact(2).filter(|pair| pair[1] == 0 && !is_control(pair[0])).count();
+    let (pairs, _) = bytes.as_chunks();
+    let latin = pairs.iter().filter(|&&[low, high]| high == 0 && !is_control(low)).count();
     latin * 5 >= bytes.len() * 2
 }
 

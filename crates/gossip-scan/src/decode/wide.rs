@@ -32,7 +32,8 @@ pub(super) fn wide_strings(bytes: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut at = 1;
     while let Some(zero) = bytes.get(at..).and_then(|rest| memchr::memchr(0, rest)).map(|zero| at + zero) {
-        let line = bytes[zero - 1..].chunks_exact(2).take_while(|pair| pair[1] == 0 && is_text(pair[0]));
+        let (pairs, _) = bytes[zero - 1..].as_chunks();
+        let line = pairs.iter().take_while(|&&[low, high]| high == 0 && is_text(low));
         let length = line.clone().count();
         if length >= runs::SHORTEST {
             pieces.push(Piece::new(zero - 1..zero - 1 + 2 * length, line.map(|pair| char::from(pair[0])).collect()));

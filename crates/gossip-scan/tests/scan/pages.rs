@@ -8,7 +8,6 @@ use gossip_scan::page::{Cursor, Durable, Open, Page, PageName, Sealed, Stored, W
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 
 const KEYS: u32 = 24;
 
@@ -152,10 +151,10 @@ impl World {
                 let content = page.content().to_vec();
                 let put = |name: &PageName, content: &[u8]| {
                     self.pages.insert(name.clone(), content.to_vec());
-                    Ok::<_, Infallible>(Durable)
+                    Ok::<_, !>(Durable)
                 };
                 worker.step = if self.bug == Some(Bug::CheckpointFirst) {
-                    let Ok(page) = page.store(|_, _| Ok::<_, Infallible>(Durable));
+                    let Ok(page) = page.store(|_, _| Ok::<_, !>(Durable));
                     Step::Commit(page, Some(content))
                 } else {
                     let Ok(page) = page.store(put);

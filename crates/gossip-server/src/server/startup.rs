@@ -3,7 +3,6 @@
 //! A small state loads in milliseconds, so early requests just wait. If loading takes longer,
 //! the node responds to status and health checks, and directs other callers to another node.
 
-use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -69,7 +68,7 @@ impl Startup {
 }
 
 impl Inner {
-    async fn while_loading(&self, request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    async fn while_loading(&self, request: Request<Body>) -> Result<Response<Body>, !> {
         if let Ok(services) = timeout_at(self.started + MAX_WAIT, self.services.wait()).await {
             return services.clone().call(request).await;
         }
@@ -111,11 +110,11 @@ impl Inner {
 
 impl Service<Request<Body>> for Startup {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Response<Body>, !>>;
 
     /// [`Routes`] is always ready.
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::time::{Duration, Instant};
 
-use fs4::fs_std::FileExt;
 use gossip_client::{Consistency, Cursor, OpId, RunStatus, ShardStatus};
 use nix::sys::signal::Signal;
 
@@ -269,7 +268,7 @@ async fn a_node_closes_its_store_before_it_logs_that_it_stopped() {
             std::thread::sleep(Duration::from_millis(1));
         }
         let lock = File::options().write(true).open(cluster.folder.path().join("n1/LOCK")).unwrap();
-        assert!(FileExt::try_lock_exclusive(&lock).unwrap(), "the store is still open");
+        lock.try_lock().expect("the store is still open");
         drop(lock);
         assert!(cluster.nodes[0].ended().success());
         cluster.nodes[0].start();

@@ -1,7 +1,6 @@
 //! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it.
 //! Also etcd's own lock.
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -119,7 +118,7 @@ impl KeepAlive {
     const TICK: Duration = Duration::from_millis(500);
 
     /// The future reads the responses, until one is an error.
-    pub(crate) fn open(channel: Channel) -> (Self, impl Future<Output = Result<Infallible>>) {
+    pub(crate) fn open(channel: Channel) -> (Self, impl Future<Output = Result<!>>) {
         let mut client = LeaseClient::new(channel);
         let (requests, outgoing) = mpsc::unbounded();
         let stream = KeepAlive { client: client.clone(), requests, opened: Instant::now() };
@@ -134,7 +133,7 @@ impl KeepAlive {
     }
 
     /// Takes a lease, and renews it at this interval.
-    pub(crate) async fn hold(mut self, lease: Duration, interval: Duration) -> Result<Infallible> {
+    pub(crate) async fn hold(mut self, lease: Duration, interval: Duration) -> Result<!> {
         let request = wire::LeaseGrantRequest { ttl: lease.as_secs().try_into()? };
         let id = self.client.lease_grant(request).await?.into_inner().id;
         let ticks = self.opened.elapsed().div_duration_f64(Self::TICK).ceil();

@@ -199,8 +199,8 @@ impl Value {
         // Several times faster than `hex::encode`, which appends one character at a time.
         let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
         let mut text = vec![0; 2 * bytes.len()];
-        for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
-            pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
+        for (pair, byte) in text.as_chunks_mut().0.iter_mut().zip(bytes) {
+            *pair = [digit(byte >> 4), digit(byte & 15)];
         }
         Self::Str(String::from_utf8(text).expect("hexadecimal digits are ASCII"))
     }

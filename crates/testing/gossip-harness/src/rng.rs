@@ -3,7 +3,7 @@
 use std::fmt;
 
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 use sha2::{Digest, Sha256};
 
 /// A `SplitMix64` generator. Its output is the same on every platform, which the schedule digest requires.

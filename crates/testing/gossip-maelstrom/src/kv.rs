@@ -65,7 +65,7 @@ impl StateMachine for Kv {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(&self.registers).expect("serializing into memory cannot fail")
+        postcard::to_vec(&self.registers).expect("serializing into memory cannot fail")
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {

@@ -101,7 +101,7 @@ impl StateMachine for Logs {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("serializing into memory cannot fail")
+        postcard::to_vec(self).expect("serializing into memory cannot fail")
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {

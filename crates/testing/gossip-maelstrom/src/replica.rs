@@ -377,7 +377,7 @@ impl<M: Service> Replica<M> {
 }
 
 fn encode<T: Serialize>(value: &T) -> String {
-    BASE64_STANDARD.encode(postcard::to_stdvec(value).expect("serializing into memory cannot fail"))
+    BASE64_STANDARD.encode(postcard::to_vec(value).expect("serializing into memory cannot fail"))
 }
 
 fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {

@@ -58,7 +58,7 @@ impl StateMachine for Lists {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(&self.lists).expect("serializing into memory cannot fail")
+        postcard::to_vec(&self.lists).expect("serializing into memory cannot fail")
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {

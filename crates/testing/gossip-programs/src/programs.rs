@@ -69,10 +69,11 @@ fn build(kind: &str, name: &str) -> PathBuf {
     programs.next().unwrap_or_else(|| panic!("cargo reported no executable for {name}"))
 }
 
-/// `cargo build` with the profile and target directory of the running test, which is `TARGET/PROFILE/deps/TEST`.
+/// `cargo build` with the profile and target directory of the running test, which is
+/// `TARGET/PROFILE/build/PACKAGE/HASH/out/TEST`.
 fn cargo_build() -> Command {
     let test = env::current_exe().expect("the test's own path");
-    let folder = test.ancestors().nth(2).expect("the test is in a target directory");
+    let folder = test.ancestors().nth(5).expect("the test is in a target directory");
     let profile = folder.file_name().expect("the test is in a profile's folder");
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));

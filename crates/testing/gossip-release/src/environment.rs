@@ -119,7 +119,7 @@ fn maelstrom_digest() -> Option<String> {
         || std::env::split_paths(&variable("PATH")?).map(|dir| dir.join("maelstrom")).find(|file| file.is_file());
     let program = variable("MAELSTROM").map(PathBuf::from).or_else(on_path)?.canonicalize().ok()?;
     let Ok(jar) = fs::read(program.with_file_name("lib/maelstrom.jar")) else { return Some("unknown version".into()) };
-    Some(format!("maelstrom.jar, SHA-256 {:.16}…", format!("{:x}", Sha256::digest(jar))))
+    Some(format!("maelstrom.jar, SHA-256 {:.16}…", hex::encode(Sha256::digest(jar))))
 }
 
 fn system() -> String {

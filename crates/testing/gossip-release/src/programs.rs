@@ -116,5 +116,5 @@ fn unpack(archive: &Path) -> Result<()> {
 }
 
 fn digest(file: &Path) -> String {
-    fs::read(file).map_or_else(|_| "not found".into(), |bytes| format!("{:x}", Sha256::digest(bytes)))
+    fs::read(file).map_or_else(|_| "not found".into(), |bytes| hex::encode(Sha256::digest(bytes)))
 }

@@ -1,10 +1,9 @@
 //! Reads, locks and clears the folder of a nightly run.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use fs4::fs_std::FileExt;
 
 use crate::environment::{self, Facts};
 use crate::rows::{self, Row};
@@ -100,7 +99,9 @@ pub(crate) fn lock(folder: &Path) -> Result<File> {
     process::create_folder(folder)?;
     let context = || format!("locking {}", folder.display());
     let file = File::open(folder).with_context(context)?;
-    let is_locked = file.try_lock_exclusive().with_context(context)?;
-    ensure!(is_locked, BadInput(format!("another run is still writing to {}", folder.display())));
+    let locked = file.try_lock();
+    let is_in_use = matches!(locked, Err(TryLockError::WouldBlock));
+    ensure!(!is_in_use, BadInput(format!("another run is still writing to {}", folder.display())));
+    locked.with_context(context)?;
     Ok(file)
 }

@@ -2,7 +2,7 @@
 //! so that its use of random values does not affect the others.
 
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 /// The consumer of a random stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -77,7 +77,7 @@ impl<'de> Deserialize<'de> for OpLog {
 
 #[cfg(test)]
 mod tests {
-    use postcard::{from_bytes, to_stdvec};
+    use postcard::{from_bytes, to_vec};
 
     use super::super::{CommandHash, Outcome};
     use super::*;
@@ -87,13 +87,13 @@ mod tests {
             let outcome = if number % 3 == 0 { Outcome::Completed } else { Outcome::Released };
             (OpId(*op_id), Entry::new(CommandHash([7; 8]), (100 - number).into(), Some(number % 2), outcome))
         };
-        to_stdvec(&(0..).zip(op_ids).map(entry).collect::<Vec<_>>()).unwrap()
+        to_vec(&(0..).zip(op_ids).map(entry).collect::<Vec<_>>()).unwrap()
     }
 
     #[test]
     fn only_a_sorted_map_is_read_and_it_is_written_unchanged() {
         let sorted = encoded(&[0, 1, 256, 1 << 63, 1 << 64, (1 << 64) + 1, u128::MAX]);
-        assert_eq!(to_stdvec(&from_bytes::<OpLog>(&sorted).unwrap()).unwrap(), sorted);
+        assert_eq!(to_vec(&from_bytes::<OpLog>(&sorted).unwrap()).unwrap(), sorted);
         for unsorted in [[2, 1], [1, 1]] {
             assert!(from_bytes::<OpLog>(&encoded(&unsorted)).is_err());
         }

@@ -31,7 +31,7 @@ pub(super) fn pack(op_id: OpId, entry: &Entry, list: &mut Vec<u8>) {
     let fields = (entry.at, entry.payload, &entry.outcome);
     let length = crate::coordination::command::size(&fields);
     list.extend_from_slice(&op_id.0.to_le_bytes());
-    *list = postcard::to_extend(&(length, fields), std::mem::take(list)).expect("an entry is always serializable");
+    *list = crate::encoding::append(std::mem::take(list), &(length, fields));
 }
 
 /// The entries in `list`, which must start with one.

@@ -1,6 +1,5 @@
 //! Shows the job's progress in the last line of a terminal.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -15,9 +14,9 @@ use crate::work::worker::Worker;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) async fn show(worker: &Worker, output: &Output) -> Infallible {
+pub(super) async fn show(worker: &Worker, output: &Output) -> ! {
     if worker.json || !output.can_show_progress() || std::env::var_os("TERM").is_some_and(|term| term == "dumb") {
-        return pending().await;
+        pending::<!>().await;
     }
     let mut first = None;
     let mut delay = INTERVAL;

@@ -4,7 +4,6 @@
 //! apart even if a holder dies. Workers get the lock in turn.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -52,9 +51,9 @@ impl RateLimit {
     }
 }
 
-pub(super) async fn grant_starts(worker: &Worker, limit: Option<&RateLimit>) -> Infallible {
+pub(super) async fn grant_starts(worker: &Worker, limit: Option<&RateLimit>) -> ! {
     let Some((interval, mut waiters)) = limit.and_then(|limit| Some((limit.interval, limit.waiters.take()?))) else {
-        return pending().await;
+        pending::<!>().await;
     };
     let name = format!("rate/{}", worker.run());
     let options = LeaseOptions { wait: Duration::MAX, ..LeaseOptions::lease(LEASE) };

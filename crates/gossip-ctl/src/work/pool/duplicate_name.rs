@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use gossip_client::{Consistency, Error, Item};
@@ -33,7 +32,7 @@ impl OwnItems {
 }
 
 /// A crashed predecessor also leaves leases under this name. Only their renewal shows that another process is running.
-pub(super) async fn watch(worker: &Worker, items: &OwnItems) -> Infallible {
+pub(super) async fn watch(worker: &Worker, items: &OwnItems) -> ! {
     let mut earlier = BTreeMap::new();
     let mut has_warned = false;
     loop {

@@ -8,7 +8,6 @@ use crate::source::{display_prefix, exclusions, reason};
 use crate::text;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
@@ -120,7 +119,7 @@ pub fn pin(paths: &[PathBuf], options: &HistoryOptions) -> io::Result<Vec<Pinned
         if names.insert(pinned.name.clone()) && identity.is_none_or(|identity| identities.insert(identity)) {
             repositories.push(pinned);
         }
-        Ok::<_, Infallible>(())
+        Ok::<_, !>(())
     };
     let Ok(()) = in_order(candidates.into_iter(), threads, || (), work, keep);
     Ok(repositories)

@@ -126,7 +126,7 @@ fn peak_memory_mib() -> Vec<u64> {
 /// Another program takes all of a disk but 12 MiB.
 fn fill_disk(disk: &Path) {
     let length = fs4::available_space(disk).unwrap() - (12 << 20);
-    fs4::fs_std::FileExt::allocate(&fs::File::create(disk.join("other")).unwrap(), length).unwrap();
+    fs4::FileExt::allocate(&fs::File::create(disk.join("other")).unwrap(), length).unwrap();
 }
 
 #[tokio::test]

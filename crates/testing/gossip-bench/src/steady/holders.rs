@@ -1,6 +1,5 @@
 //! Clients that take many leases at evenly spread times, and keep them.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -19,7 +18,7 @@ const LEASE: Duration = RENEWAL_INTERVAL.saturating_mul(3);
 const CLIENTS: u32 = 10;
 
 /// Each task ends only if it fails.
-pub(super) type Tasks = JoinSet<Result<Infallible>>;
+pub(super) type Tasks = JoinSet<Result<!>>;
 
 /// A service whose clients can hold leases.
 pub(super) trait Holders: Service {

@@ -7,7 +7,7 @@ mod partitioned;
 
 pub use partitioned::under_partitions;
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 use super::{RegisterInput, RegisterOutput};
 use crate::history::{Op, OpType, Process, Value, number};

@@ -81,7 +81,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (index, command) in (1..).zip(commands()) {
         state.apply(index, Stamp(index), &command).expect("the commands succeed");
-        log.push(postcard::to_stdvec(&(1_u32, command)).expect("a command is serializable"));
+        log.push(postcard::to_vec(&(1_u32, command)).expect("a command is serializable"));
         seeds.extend([state.snapshot(), join(&log)]);
     }
     seeds

@@ -4,7 +4,6 @@
 //! A client follows redirects, so it would bypass a proxy among its endpoints. The workers therefore run with
 //! `preload.c`, which sends all their connections through their host's links.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -87,7 +86,7 @@ impl Hosts {
     }
 
     /// Cuts off one host at a time. Calls `on_effect` after each partition that has dropped traffic.
-    pub async fn partition_forever(&self, on_effect: impl Fn()) -> Infallible {
+    pub async fn partition_forever(&self, on_effect: impl Fn()) -> ! {
         let mut rng = Stream::new(self.seed, "host-partitions");
         loop {
             sleep(duration(&mut rng, CALM_MS)).await;

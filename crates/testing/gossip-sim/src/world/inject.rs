@@ -225,7 +225,7 @@ impl World {
     /// Asks the leader to transfer leadership to the node with this index.
     fn transfer(&mut self, place: usize) -> bool {
         let Some(leader) = self.leader() else { return false };
-        let to = Some(self.machines[place].name.clone()).filter(|_| place != leader);
+        let to = (place != leader).then(|| self.machines[place].name.clone());
         let caller = self.next_attempt(self.options.workers);
         self.transfers.insert(caller.attempt);
         self.stability.disturb(self.queue.now());

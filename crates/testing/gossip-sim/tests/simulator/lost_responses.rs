@@ -9,7 +9,7 @@ use gossip_sim::faults::options::Level;
 use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 /// Set `GOSSIP_LOST_RESPONSE_SEEDS` for a longer search.
 fn seeds() -> u64 {

@@ -193,7 +193,7 @@ impl Tenant {
 
     /// Alternates claims and creations. Each caller starts at a different point of the cycle.
     async fn call(self, number: usize) {
-        for turn in number.. {
+        for turn in number..usize::MAX {
             self.send(turn).await;
             sleep(INTERVAL).await;
         }

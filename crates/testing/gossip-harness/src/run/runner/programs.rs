@@ -1,6 +1,5 @@
 //! Runs a workload's `gossipctl` processes in the background.
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +27,7 @@ pub(super) struct Programs {
     task: JoinSet<Result<Vec<Finding>>>,
     load_ended: watch::Sender<bool>,
     hosts: Arc<Hosts>,
-    partitions: JoinSet<Infallible>,
+    partitions: JoinSet<!>,
 }
 
 impl Programs {
@@ -95,6 +94,6 @@ impl Programs {
     }
 }
 
-async fn partition(hosts: Arc<Hosts>, events: Events) -> Infallible {
+async fn partition(hosts: Arc<Hosts>, events: Events) -> ! {
     hosts.partition_forever(|| events.add(Event::WorkerCutOff)).await
 }
