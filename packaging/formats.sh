@@ -52,7 +52,7 @@ pack_wheels() {
     install -D --mode=644 --target-directory="$package" crates/gossip-ctl/python/gossip_rs/{*.py,py.typed}
     install -D --mode=644 --target-directory="$package/_fork" crates/gossip-ctl/python/gossip_rs/_fork/*.py
     pack_wheel "$1" "$2" gossip-rs 'Runs a function or a command for every item of a job, on many machines' \
-        $'Requires-Python: >=3.9\nRequires-Dist: cloudpickle>=2' gossipctl gossip-worker
+        $'Requires-Python: >=3.15\nRequires-Dist: cloudpickle>=3.1.3' gossipctl gossip-worker
 }
 
 # pack_wheel TREE ARCHITECTURE NAME SUMMARY MORE_METADATA PROGRAM...

@@ -4,8 +4,6 @@ Python has no list of its file objects. So they are searched only when the kerne
 for writing and belongs to no known object. The search starts with the youngest objects, and ends when all are found.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import gc
@@ -66,7 +64,7 @@ def open_files(objects: list[Any]) -> dict[Any, int]:
 def _is_writable(file: Any) -> bool:
     try:
         return bool(file.writable())
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return False
 
 
@@ -88,7 +86,7 @@ def _has_overwritten(descriptor: int) -> bool:
     try:
         is_overwriting = fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_ACCMODE | os.O_APPEND) == os.O_WRONLY
         return is_overwriting and os.lseek(descriptor, 0, os.SEEK_CUR) > 0
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

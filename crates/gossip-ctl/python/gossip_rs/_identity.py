@@ -1,13 +1,14 @@
 """Tells a changed function from an unchanged one, on any machine and with any options."""
 
-from __future__ import annotations
-
 import functools
 import re
 import sys
 import zlib
 from types import CodeType, FunctionType, MethodType
 from typing import Any, NamedTuple
+lazy import ast
+lazy import inspect
+lazy import tokenize
 
 from ._objects import bound_to, is_a, used_by
 from ._plain import are_scalars
@@ -99,8 +100,6 @@ def _inner(value: Any) -> list[Any]:
 
 
 def _undecorated(value: Any) -> Any:
-    import inspect
-
     # A static lookup runs no code of a proxy object.
     while callable(value) and (inner := inspect.getattr_static(value, "__wrapped__", value)) is not value:
         value = inner
@@ -123,16 +122,12 @@ def _constants(values: list[Any]) -> str:
 
 def _source(code: CodeType) -> str | None:
     """The definition without decorators, comments and layout. Unlike bytecode, it rarely depends on the Python version."""
-    import ast
-    import inspect
-    import tokenize
-
     if code.co_name == "<lambda>":
         return None
     try:
         source = inspect.getsource(code)
         tree = ast.parse("if True:\n" + source if source[:1].isspace() else source)
-    except (OSError, SyntaxError, tokenize.TokenError):
+    except OSError, SyntaxError, tokenize.TokenError:
         return None
     for node in ast.walk(tree):
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and node.name == code.co_name:

@@ -1,7 +1,5 @@
 """Converts items between Python values and the text of `gossipctl`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,21 +1,17 @@
 """Jobs, and the functions that work on them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math
 import numbers
 import os
 from collections.abc import Callable, Iterable, Iterator
-from typing import IO, Any, Generic, Literal, TypeVar
+from typing import IO, Any, Literal
 
 from . import _identity, _items, _plain, _program, _records
 from ._errors import Error, Incomplete, once, print_warning
 from ._processes import Pool
 from ._serve import Handler
-
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Job:
@@ -53,7 +49,7 @@ class Job:
             raise Error(f"{name} was stored with {job._defined('items')} of its {count} items; delete it")
         return job
 
-    def worker(
+    def worker[Function: Callable[..., Any]](
         self,
         *,
         batch: int | None = None,
@@ -211,7 +207,7 @@ def _batches(
         yield position, values
 
 
-class Worker(Generic[Function]):
+class Worker[Function: Callable[..., Any]]:
     """A function that `Job.worker` has decorated."""
 
     def __init__(

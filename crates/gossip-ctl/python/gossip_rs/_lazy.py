@@ -1,16 +1,12 @@
 """Completes the work that a returned value has yet to do: iterators, coroutines and futures, at any depth."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterable, Awaitable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import asyncio
 
 from ._errors import Warn
 from ._plain import are_scalars
-
-if TYPE_CHECKING:
-    import asyncio
 
 
 class EventLoop:
@@ -20,8 +16,6 @@ class EventLoop:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def open(self) -> asyncio.AbstractEventLoop:
-        import asyncio
-
         if self._loop is None or self._loop.is_closed():
             self._loop = asyncio.new_event_loop()
             asyncio.set_event_loop(self._loop)
@@ -34,7 +28,6 @@ class EventLoop:
         """Ends the loop as `asyncio.run` does."""
         if self._loop is None or self._loop.is_closed():
             return
-        import asyncio
 
         tasks = asyncio.all_tasks(self._loop)
         for task in tasks:
@@ -78,7 +71,7 @@ class Finisher:
                 return None
             self._seen[id(value)] = value
         value = self.wait(value)
-        if isinstance(value, dict):
+        if isinstance(value, (dict, frozendict)):
             return dict(zip(value, self.elements(list(value.values()))))
         if isinstance(value, (list, tuple, deque, Iterator)):
             return None if self._is_discarded and _is_handle(value) else self.elements(value)

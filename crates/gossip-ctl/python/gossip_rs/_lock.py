@@ -1,7 +1,5 @@
 """Locks. A `gossipctl lock --until-eof` process renews each one, so a busy interpreter does not lose it."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

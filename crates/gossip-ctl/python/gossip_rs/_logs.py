@@ -1,7 +1,5 @@
 """The files and connections of the `logging` module. A log holds no results, so its risks do not stop a job."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from typing import Any

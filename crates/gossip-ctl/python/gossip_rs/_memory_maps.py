@@ -1,7 +1,5 @@
 """Passes NumPy's read-only memory maps to a spawned process by name, so that all processes share their memory."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import sys

@@ -1,7 +1,5 @@
 """Finds the objects that a function uses, without reading the data that it holds."""
 
-from __future__ import annotations
-
 import gc
 from collections import deque
 from collections.abc import Iterable, Iterator
@@ -11,7 +9,7 @@ from typing import Any
 # A longer collection is data. Reading it would take time, and a fork would copy its memory.
 _MAX_ELEMENTS = 1_000
 _MAX_OBJECTS = 20_000
-_COLLECTIONS = (list, tuple, dict, set, frozenset, deque)
+_COLLECTIONS = (list, tuple, dict, frozendict, set, frozenset, deque)
 _ATOMS = {str, bytes, int, float, bool, type(None), CodeType, FrameType}
 
 
@@ -36,7 +34,7 @@ def nearby(roots: Iterable[Any]) -> list[Any]:
 
 def used_by(function: FunctionType) -> list[Any]:
     """The values of the outer variables that a function names, also of those in other modules."""
-    names = dict.fromkeys(_names(function.__code__))
+    names = dict.fromkeys(names_in(function.__code__))
     values = [function.__globals__[name] for name in names if name in function.__globals__]
     values += bound_to(function)
     for module in [value for value in values if type(value) is ModuleType]:
@@ -50,11 +48,12 @@ def bound_to(function: FunctionType) -> list[Any]:
     return [*closure, *(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
 
 
-def _names(code: CodeType) -> Iterator[str]:
+def names_in(code: CodeType) -> Iterator[str]:
+    """The names of the global variables and the attributes that the code uses."""
     yield from code.co_names
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _names(constant)
+            yield from names_in(constant)
 
 
 def _references(value: Any) -> list[Any]:

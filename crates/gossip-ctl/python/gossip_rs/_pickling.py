@@ -5,21 +5,20 @@ one, and gives it globals of its own. So if the new process imports the module o
 module's variables would exist twice. Here, the copied functions and variables become part of the imported module.
 """
 
-from __future__ import annotations
-
+import contextlib
 import functools
 import importlib
 import io
 import os
 import pickle
 import sys
-from types import FunctionType, ModuleType
+from types import FunctionType, LazyImportType, ModuleType
 from typing import Any, BinaryIO
 
 import cloudpickle  # type: ignore[import-untyped]
 
 from . import _memory_maps
-from ._objects import is_a
+from ._objects import is_a, names_in
 from ._serve import Handler
 
 _IMPORTABLE = (FunctionType, type, type(functools.cache(len)))
@@ -66,6 +65,21 @@ def _globals_of(module: str) -> dict[str, Any]:
     return vars(importlib.import_module(module))
 
 
+def _resolve_lazy_imports(function: FunctionType) -> None:
+    """`cloudpickle` cannot copy a pending import, and finds only those submodules that are loaded."""
+    names = set(names_in(function.__code__))
+    variables = function.__globals__
+    for name in names:
+        if is_a(variables.get(name), LazyImportType):
+            variables[name] = variables[name].resolve()
+
+    submodules = [module for module in sys.lazy_modules if "." in module and names.issuperset(module.split("."))]
+    for module in submodules:
+        # `lazy from a import b` lists `a.b`, even if that is no module.
+        with contextlib.suppress(ModuleNotFoundError):
+            importlib.import_module(module)
+
+
 class _ImportedGlobals:
     """Becomes the globals of a module when it is loaded."""
 
@@ -91,6 +105,10 @@ class _Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
             return _memory_maps.reduce(value, memory_map)
         if value is os.environ:
             return getattr, (os, "environ")
+
+        is_copied_function = is_a(value, FunctionType) and super().reducer_override(value) is not NotImplemented
+        if is_copied_function:
+            _resolve_lazy_imports(value)
 
         reduced = super().reducer_override(value)
         if is_a(value, ModuleType):

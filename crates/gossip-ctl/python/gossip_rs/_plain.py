@@ -1,7 +1,5 @@
 """Reduces values to JSON. A value either keeps all of its data, or is refused."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Sequence
@@ -87,6 +85,8 @@ class Encoder:
             return value if are_scalars(value) else [self.plain(element) for element in value]
         if isinstance(value, dict):
             return self.dictionary(value)
+        if isinstance(value, frozendict):
+            return self.dictionary(dict(value))
         if hasattr(value, "tolist"):
             return self.array(value)
         if isinstance(value, os.PathLike):

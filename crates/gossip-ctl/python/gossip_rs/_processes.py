@@ -1,7 +1,5 @@
 """Runs `gossipctl work`, and receives the messages of its worker processes."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

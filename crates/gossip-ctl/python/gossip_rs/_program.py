@@ -1,7 +1,5 @@
 """Finds and calls `gossipctl`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -68,6 +66,6 @@ def _check(code: int, stderr: bytes) -> None:
     message = stderr.decode(errors="replace").strip()
     try:
         message = json.loads(message.splitlines()[-1])["error"]["message"]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         message = message or f"gossipctl exited with {code}"
     raise failure(code, message)

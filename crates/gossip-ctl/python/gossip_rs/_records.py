@@ -9,8 +9,6 @@ Only then do two kinds of object in the lines have a special meaning:
 `gossipctl run results` prints such an array as a list. Nothing is pickled, so reading a shared folder runs no code.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import struct

@@ -1,10 +1,9 @@
 """The messages from a worker process to the process that called `run()`. Each is one datagram: a kind, then text."""
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import NoReturn
+lazy import traceback
 
 MAX_MESSAGE = 64 * 1024
 
@@ -40,6 +39,4 @@ class Reporter:
 
 def describe_exception() -> str:
     """The traceback of the exception that is being handled, as valid Unicode."""
-    import traceback
-
     return traceback.format_exc().encode(errors="backslashreplace").decode()

@@ -1,7 +1,5 @@
 """Gives the random generators of a worker process new seeds. A copy would give every process the same numbers."""
 
-from __future__ import annotations
-
 import copyreg
 import pickle
 import sys

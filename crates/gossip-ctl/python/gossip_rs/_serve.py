@@ -1,7 +1,5 @@
 """Inside a worker process: answers the requests of `gossipctl work --persistent`."""
 
-from __future__ import annotations
-
 import binascii
 import json
 import os

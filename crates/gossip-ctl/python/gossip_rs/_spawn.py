@@ -1,7 +1,5 @@
 """`start="spawn"`: each worker process is a fresh interpreter, and an ordinary persistent command of `gossipctl`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle
@@ -86,7 +84,7 @@ def _load(serialized: int, reporter: _reports.Reporter) -> Handler:
         with open(f"/proc/self/fd/{serialized}", "rb") as file:
             sys.argv = pickle.load(file)
             handler = _pickling.load(file)
-    except (Exception, SystemExit):  # noqa: BLE001
+    except Exception, SystemExit:  # noqa: BLE001
         reporter.stop(f"a new process cannot load the function:\n{_reports.describe_exception()}")
     _processes.is_loading = False
     return handler

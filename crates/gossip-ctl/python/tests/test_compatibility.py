@@ -34,7 +34,7 @@ WARNINGS = {
 }
 
 
-def run(name: str, *change: str) -> "subprocess.CompletedProcess[str]":
+def run(name: str, *change: str) -> subprocess.CompletedProcess[str]:
     library = name.partition("_")[0]
     if library in LIBRARIES and importlib.util.find_spec(library) is None:
         pytest.skip(f"{library} is not installed")

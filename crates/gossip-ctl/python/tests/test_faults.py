@@ -52,7 +52,7 @@ digest.run()
 def start() -> Iterator[Start]:
     started: list[subprocess.Popen[bytes]] = []
 
-    def start_script(script: str) -> "subprocess.Popen[bytes]":
+    def start_script(script: str) -> subprocess.Popen[bytes]:
         variables = {**os.environ, "PYTHONPATH": str(Path(gossip_rs.__file__).parents[1])}
         started.append(subprocess.Popen([sys.executable, "-c", script], env=variables, start_new_session=True))
         return started[-1]

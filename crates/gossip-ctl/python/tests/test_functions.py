@@ -173,7 +173,7 @@ def test_a_returned_future_is_awaited() -> None:
         append("finished", item)
 
     @gossip_rs.Job.create("futures", items=range(3)).worker(setup=ThreadPoolExecutor)
-    def submit(pool: ThreadPoolExecutor, item: int) -> "Future[None]":
+    def submit(pool: ThreadPoolExecutor, item: int) -> Future[None]:
         return pool.submit(slow, item)
 
     submit.run()

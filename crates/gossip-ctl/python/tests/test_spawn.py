@@ -34,6 +34,14 @@ def nested_setup():
     return job.worker(setup=load_here, start="spawn")(plain)
 """
 
+LAZY_IMPORTS = """
+lazy import xml.dom.minidom
+lazy import unused_and_missing
+lazy from decimal import Decimal
+def make():
+    return lambda _: [str(Decimal(1) / 2), xml.dom.minidom.parseString("<a/>").firstChild.tagName]
+"""
+
 
 @pytest.fixture
 def import_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], Any]]:
@@ -71,6 +79,10 @@ def test_setup_fills_a_variable_that_the_script_has_imported(import_source: Call
 def test_a_module_is_not_imported_without_need(import_source: Callable[[str], Any]) -> None:
     prices = import_source(PRICES + 'job.worker(start="spawn")(lambda _: amount).run()')
     assert prices.job.results() == [1]
+
+
+def test_a_copied_function_may_use_lazy_imports(import_source: Callable[[str], Any]) -> None:
+    assert spawned(import_source(LAZY_IMPORTS).make()) == ["0.5", "a"]
 
 
 def test_threads_are_limited_unless_the_user_has_set_them(monkeypatch: pytest.MonkeyPatch) -> None:

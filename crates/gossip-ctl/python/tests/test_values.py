@@ -60,6 +60,12 @@ def test_a_generator_may_reuse_its_array() -> None:
     assert job.results() == [{"vector": [item]} for item in range(4)]
 
 
+def test_a_frozen_dictionary_is_an_item_and_a_result() -> None:
+    job = gossip_rs.Job.create("job", items=[frozendict(a=1)], results="out")
+    job.worker()(lambda item: frozendict({2: item})).run()
+    assert job.results() == [{2: {"a": 1}}]
+
+
 def test_keys_masks_and_groups_are_kept() -> None:
     same = [{1: "a", "1": "b", None: {(2, (3,)): 2**70}}, {"$array": [1]}, '{"$array":', {"$pairs": []}]
     job = stored([*same, numpy.ma.masked_equal([1, 2], 2), itertools.groupby("aab")])
@@ -118,6 +124,7 @@ def test_lazy_values_do_their_work_even_if_they_are_discarded() -> None:
         "iterator": lambda _: itertools.chain(map(os.mkdir, ["iterator"])),
         "iterable": lambda _: Progress(),
         "nested": lambda _: {"a": [make("nested")]},
+        "frozen": lambda _: frozendict(a=make("frozen")),
         "stream": lambda _: stream(),
         "pool": lambda pool: pool.apply_async(os.system, ["sleep 0.2; mkdir pool"]),
         "finished": lambda _: closed_file_and_cycle(),

@@ -7,8 +7,6 @@ Its parent is another fork, the *monitor*. That adopts the orphans which have le
 worker process fails or the proxy dies. It then passes the exit code to the proxy. It also detects deadlocks.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc
@@ -198,7 +196,7 @@ class _Slot(NamedTuple):
         try:
             os.setpgid(0, int(proxy))
             _lifeline.arm(self.pipes.lifeline, -int(proxy), signal.SIGKILL)
-        except (PermissionError, ProcessLookupError):
+        except PermissionError, ProcessLookupError:
             sys.exit(1)
         if _lifeline.has_ended(self.pipes.lifeline):
             sys.exit(1)

@@ -9,8 +9,6 @@
 | the connection of a log | is shared |
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

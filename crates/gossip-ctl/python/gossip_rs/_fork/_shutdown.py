@@ -4,8 +4,6 @@ A real shutdown would also run the parent's exit handlers and destructors, and s
 its connections. Python has no public functions for the single steps; `multiprocessing` uses the same private ones.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import gc

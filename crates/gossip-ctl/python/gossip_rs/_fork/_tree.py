@@ -1,7 +1,5 @@
 """Watches and stops the descendants of this process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
