@@ -53,15 +53,14 @@ has_python_tools() { have ruff && have mypy && pytest --noconftest -p cloudpickl
 provide() {
     case $1 in
         actionlint) conda_tool actionlint 1.7.12 ;;
-        buf) npm_tool buf @bufbuild/buf@1.75.0 ;;
+        buf) npm_tool buf @bufbuild/buf@1.76.0 ;;
         cargo-deny) conda_tool cargo-deny 0.19.0 ;;
         clippy) cargo clippy --version >/dev/null 2>&1 || rustup_add component clippy ;;
         clj-kondo) npm_tool clj-kondo clj-kondo@2025.10.23 ;;
-        go) conda_tool go 1.26 go-nocgo ;;
         lein) have lein || apt_install leiningen ;;
         npm | shellcheck | sqlite3) have "$1" || apt_install "$1" ;;
         # mypy must find the types of the tests' libraries, so they share a venv.
-        pytest | ruff) has_python_tools || python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0 cloudpickle==3.1.3 'numpy>=2,<2.5' ;;
+        pytest | ruff) has_python_tools || python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0 cloudpickle==3.1.3 numpy==2.6.0 ;;
         rustfmt) cargo fmt --version >/dev/null 2>&1 || rustup_add component rustfmt ;;
         *-unknown-*) [[ -d $(rustc --print sysroot)/lib/rustlib/$1 ]] || rustup_add target "$1" ;;
         *) have "$1" ;;
