@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::sync::Arc;
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -82,7 +81,7 @@ impl Recorder for NodeMetrics {
         let name =
             if labels.is_empty() { key.name().into() } else { format!("{}{{{}}}", key.name(), labels.join(",")) };
         nodes::with(node, |node| match node.running_process() {
-            Some(process) => Gauge::from_arc(Arc::clone(process.gauges.entry(name).or_default())),
+            Some(process) => Gauge::from_arc(process.gauges.entry(name).or_default().clone()),
             None => Gauge::noop(),
         })
     }

@@ -13,7 +13,8 @@ gossip_fuzz::target!();
 const TEXT: &[u8] = b"first line\nthe marker\nlast line\n";
 
 fn repair_tar_checksums(file: &mut [u8]) {
-    for header in file.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
+    let (blocks, _) = file.as_chunks_mut::<512>();
+    for header in blocks.iter_mut().filter(|block| block[257..].starts_with(b"ustar")) {
         header[148..156].fill(b' ');
         let sum: u32 = header.iter().copied().map(u32::from).sum();
         header[148..155].copy_from_slice(format!("{sum:06o}\0").as_bytes());

@@ -44,6 +44,6 @@ fn seeds() -> Vec<Vec<u8>> {
         ("password.txt", "$\nthe password is $\n"),
     ];
     // The last line is a finding whatever the model makes of the others.
-    let value: String = (0..20_u8).map(|n| char::from([b'a', b'K', b'0'][usize::from(n % 3)] + n * 7 % 10)).collect();
+    let value: String = (0..20_u8).map(|n| char::from(b"aK0"[usize::from(n % 3)] + n * 7 % 10)).collect();
     files.map(|(path, text)| join(&[path, &format!("{text}\ndb_password = \"$\"\n").replace('$', &value)])).into()
 }
