@@ -4,7 +4,7 @@ FROM ${BASE}
 
 RUN apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-      ca-certificates curl git gnuplot-nox graphviz iputils-ping leiningen openjdk-21-jdk-headless openssh-client \
+      ca-certificates curl git gnuplot-nox graphviz iputils-ping leiningen openjdk-25-jdk-headless openssh-client \
  && rm -rf /var/lib/apt/lists/*
 
 # Reports and logs are not plain ASCII.

@@ -1,4 +1,4 @@
-;; Jepsen needs Java 21. If the default one is older, this finds a newer one.
+;; The suite needs Java 25. If the default one is older, this finds a newer one.
 (defn- java-version
   [command]
   (try
@@ -13,7 +13,7 @@
       nil)))
 
 (def ^:private java
-  (some #(when (and % (<= 21 (or (java-version %) 0))) %)
+  (some #(when (and % (<= 25 (or (java-version %) 0))) %)
         (concat [(System/getenv "JAVA_CMD")
                  (some-> (System/getenv "JAVA_HOME") (str "/bin/java"))
                  "java"]
@@ -22,17 +22,17 @@
 
 (def ^:private without-jepsen
   "The dependencies that Maven Central has."
-  '[[org.clojure/clojure "1.12.5"]
-    [io.grpc/grpc-netty-shaded "1.76.0"]
-    [io.grpc/grpc-stub "1.76.0"]
-    [com.google.protobuf/protobuf-java "3.25.8"]
+  '[[org.clojure/clojure "1.12.8"]
+    [io.grpc/grpc-netty-shaded "1.86.0"]
+    [io.grpc/grpc-stub "1.86.0"]
+    [com.google.protobuf/protobuf-java "4.37.1"]
     ;; For google.rpc.Status and ErrorInfo.
-    [com.google.api.grpc/proto-google-common-protos "2.59.2"]])
+    [com.google.api.grpc/proto-google-common-protos "2.85.0"]])
 
 (defproject gossip-rs "0.1.0"
   :description "Jepsen tests for gossip-rs"
   :license {:name "Apache-2.0"}
-  :dependencies ~(conj without-jepsen '[jepsen "0.3.13"])
+  :dependencies ~(conj without-jepsen '[jepsen "0.3.17"])
   :main gossip-rs.main
   ;; If it is nil, gossip-rs.main explains what is missing.
   :java-cmd ~java

@@ -17,6 +17,7 @@
    [gossip-rs.report :as report]
    [gossip-rs.reproduction :as reproduction]
    [gossip-rs.shrink :as shrink]
+   [gossip-rs.store-times :as store-times]
    [gossip-rs.stored :as stored]
    [gossip-rs.verdict :as verdict]
    [gossip-rs.verify :as verify]
@@ -27,6 +28,8 @@
 
 (alter-var-root #'store/base-dir
                 (constantly (containers/store-folder (System/getenv "GOSSIP_CLUSTER"))))
+
+(store-times/install!)
 
 (defn- print-report
   "Returns the verdict. A run that crashed has none, unless it shows a violation."

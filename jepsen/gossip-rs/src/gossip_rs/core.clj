@@ -46,6 +46,7 @@
          (gen/clients (:read-generator workload))
          (gen/clients (:views-generator workload))
          (gen/clients (:last-generator workload)))
+       generator/unchanged-while-pending
        generator/track-unanswered
        (generator/until :abort?)))
 

@@ -146,3 +146,20 @@
 (def retry-unanswered
   "Retries every mutation that has no response. Needs a single thread."
   (gen/delay 0.02 (fn [test _] (first (vals (::unanswered test))))))
+
+(defrecord UnchangedWhilePending [gen]
+  gen/Generator
+  (op [this test ctx]
+    (when-let [[op gen] (gen/op gen test ctx)]
+      (if (= :pending op)
+        [:pending this]
+        [op (assoc this :gen gen)])))
+
+  (update [this test ctx event]
+    (assoc this :gen (gen/update gen test ctx event))))
+
+(defn unchanged-while-pending
+  "Jepsen keeps what a function has returned while its thread was still busy. Our
+  functions decide by the previous response, so this calls them again."
+  [gen]
+  (->UnchangedWhilePending gen))

@@ -12,8 +12,8 @@
   "`gossip-rs.cli/execute!`, or nil if this JVM cannot load Jepsen."
   (delay
     (let [java (.feature (Runtime/version))]
-      (if (< java 21)
-        (println (str "Jepsen needs Java 21 or newer, but this is " java
+      (if (< java 25)
+        (println (str "The suite needs Java 25 or newer, but this is " java
                       ". Install one, or set JAVA_CMD=/path/to/java"))
         (do (println "Loading Jepsen")
             (requiring-resolve 'gossip-rs.cli/execute!))))))

@@ -8,6 +8,7 @@
    [gossip-rs.side-load :as side-load]
    [gossip-rs.verify :as verify]
    [gossip-rs.workload :as workload]
+   [jepsen.generator :as gen]
    [jepsen.generator.test :as simulated]))
 
 (def ^:private second-ns 1000000000)
@@ -23,9 +24,15 @@
           :beginnings      [nil 0]}
          more))
 
+(defn- sleep-as-call
+  "In Jepsen's simulation, a sleep takes no time."
+  [op]
+  (cond-> op
+    (= :sleep (:type op)) (assoc :type :invoke, :f :sleep, :value {:seconds (:value op)})))
+
 (defn- complete
   [{:keys [type f time], :as op}]
-  (cond-> (update op :time + (if (= :sleep type) (long (* second-ns (:value op))) 3000000))
+  (cond-> (update op :time + (if (= :sleep f) (long (* second-ns (:seconds (:value op)))) 3000000))
     (= :invoke type)       (assoc :type :ok)
     (#{:acquire :claim} f) (update :value merge {:shard "main-0", :fence time})
     (= :unfinished f)      (assoc-in [:value :active] 0)))
@@ -37,9 +44,9 @@
   ([opts adjust]
    (let [workload (side-load/add-to (workload/build opts) opts)]
      (->> (simulated/simulate (simulated/n+nemesis-context (:threads workload))
-                              (core/generator opts workload)
+                              (gen/map sleep-as-call (core/generator opts workload))
                               (fn [_ op] (adjust (complete op))))
-          (remove (comp #{:log :sleep} :type))))))
+          (remove (comp #{:sleep} :f))))))
 
 (defn- time-of
   [history f]
@@ -88,6 +95,16 @@
       (is (= :ok (:type (last tries))))
       (is (every? :retry? (rest tries)))
       (is (apply = (map :first-sent tries))))))
+
+(deftest a-function-decides-only-after-the-previous-response
+  (let [decide   (fn [_ ctx] {:f :second, :value (:time ctx)})
+        workload {:events         hash-map
+                  :last-generator [{:f :first} (gen/once decide)]}
+        history  (simulated/simulate (simulated/n+nemesis-context 1)
+                                     (core/generator (settings "lease-exclusivity") workload)
+                                     (fn [_ op] (complete op)))
+        decision (first (filter #(= :second (:f %)) history))]
+    (is (= (time-of history :first) (:value decision)))))
 
 (deftest the-load-waits-for-a-late-nemesis-within-a-bound
   (let [opts      (settings "lease-exclusivity")
