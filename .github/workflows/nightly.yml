@@ -25,11 +25,8 @@ jobs:
       NIGHTLY_JOBS: "3"
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
-      - uses: actions/setup-java@v6
-        with:
-          distribution: temurin
-          java-version: "21"
       - run: tools/ci-install maelstrom
       # GitHub deletes a cache that was not read for seven days.
       - name: Keep the weekly mutation history from expiring

@@ -21,12 +21,8 @@ jobs:
         with:
           # The compatibility checks need the last release.
           fetch-depth: 0
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
-      # For the Clojure tests that need Jepsen.
-      - uses: actions/setup-java@v6
-        with:
-          distribution: temurin
-          java-version: "21"
       - run: tools/ci-install test-all
       - run: make test-all ARGS='--strict --install'
       - run: tools/ci manual-feature
@@ -46,11 +42,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
-      - uses: actions/setup-java@v6
-        with:
-          distribution: temurin
-          java-version: "21"
       - run: tools/ci-install maelstrom
       - run: tools/programs build release --bin gossip-sim --bin maelstrom_gossip
       - run: make sim

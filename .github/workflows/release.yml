@@ -23,6 +23,7 @@ jobs:
         with:
           # The chart is upgraded from that of the last release.
           fetch-depth: 0
+      - uses: ./.github/actions/toolchains
       - run: tools/ci check-tag "$GITHUB_REF_NAME"
       - run: make dist ARGS=${{ matrix.architecture }}
       - run: make test-dist
@@ -53,10 +54,7 @@ jobs:
         with:
           # The compatibility checks and the upgrade runs need the last release.
           fetch-depth: 0
-      - uses: actions/setup-java@v6
-        with:
-          distribution: temurin
-          java-version: "21"
+      - uses: ./.github/actions/toolchains
       - run: tools/ci-install test-all maelstrom
       - run: tools/lint advisories
       - uses: actions/download-artifact@v8

@@ -34,6 +34,7 @@ jobs:
       NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchains
       - run: tools/ci-install cargo-deny
       # New advisories appear without a commit, so they are checked here and not in pull requests.
       - run: tools/lint advisories
@@ -45,6 +46,7 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchains
       - run: tools/ci each-crate
 
   part:
@@ -77,11 +79,7 @@ jobs:
         with:
           # The compatibility checks, the upgrade runs and the part cost need the last release.
           fetch-depth: 0
-      - uses: actions/setup-java@v6
-        if: matrix.install
-        with:
-          distribution: temurin
-          java-version: "21"
+      - uses: ./.github/actions/toolchains
       - name: Install what the part needs
         if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
