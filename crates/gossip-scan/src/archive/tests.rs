@@ -132,6 +132,23 @@ fn a_zip_after_a_script_is_opened() {
 }
 
 #[test]
+fn a_zip_member_is_checked_by_its_checksum_and_not_by_its_size() {
+    let archive = zip(&[("a", b"text")]);
+    let directory = memchr::memmem::find(&archive, b"PK\x01\x02").expect("a directory");
+    let edited = |offset: usize, byte: u8| {
+        let mut archive = archive.clone();
+        archive[directory + offset] = byte;
+        archive
+    };
+    let (flags, checksum, size) = (8, 16, 24);
+
+    expect(&edited(size, 0), &["a"], None);
+    expect(&edited(size, 9), &["a"], None);
+    assert!(read_to_depth(&edited(checksum, 0), 1).1.is_some_and(|error| error.contains("checksum")));
+    expect(&edited(flags, 1), &[], Some("Password"));
+}
+
+#[test]
 fn compression_does_not_count_as_nesting() {
     let image = gzip(&tar(&[("layer", &gzip(&tar(&[("app.jar", &zip(&[("a", b"text")]))])))]));
     assert_eq!(read_to_depth(&image, 3), (vec!["layer!app.jar!a".to_owned()], None));

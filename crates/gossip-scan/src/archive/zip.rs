@@ -1,8 +1,11 @@
 //! Zip archives, including JAR and DOCX files, and archives that follow a launch script or a program.
 
+mod member;
+
 use super::inventory::Inventory;
 use super::{Limited, Position, Walker, member_name};
 use ::zip::ZipArchive;
+use member::Member;
 use memchr::memmem;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -45,12 +48,10 @@ impl Walker<'_> {
         let mut inventory = Inventory::default();
         for index in 0..archive.len() {
             let name = archive.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
-            match archive.by_index(index) {
-                Ok(entry) => {
-                    let name = entry.name_raw().to_vec();
-                    let size = entry.size();
-                    let mut content = Limited { content: entry, budget: self.budget };
-                    self.listed_member(&mut content, at, &name, size, &mut inventory);
+            match Member::open(&mut archive, index) {
+                Ok(member) => {
+                    let mut content = Limited { content: member.content, budget: self.budget };
+                    self.listed_member(&mut content, at, &member.name, member.declared_size, &mut inventory);
                 }
                 Err(error) => self.check(&member_name(at, name.as_bytes()), Err(error.into())),
             }
