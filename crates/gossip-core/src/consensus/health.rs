@@ -33,7 +33,7 @@ impl<M: StateMachine> Group<M> {
             self.clock.is_some() && (is_new || following.count() > voters.len() / 2)
         };
         let follows = || {
-            let is_healthy = self.leader().is_some_and(|leader| self.was_confirmed_within(leader, self.max_delay()));
+            let is_healthy = self.is_confirmed_by_leader();
             // The leader knows only what this node has stored. After a change of the members, applying can take longer.
             let has_old_entries = self.applied >= self.readiness.required_index();
             // Only an entry of this term shows what earlier leaders have acknowledged.
@@ -41,6 +41,10 @@ impl<M: StateMachine> Group<M> {
             is_healthy && has_old_entries && has_earlier_terms && self.applied + MAX_LAG >= self.readiness.leader_commit
         };
         !self.failed && !self.removed && !self.is_quarantined() && if self.leads() { leads() } else { follows() }
+    }
+
+    fn is_confirmed_by_leader(&self) -> bool {
+        self.leader().is_some_and(|leader| self.was_confirmed_within(leader, self.max_delay()))
     }
 
     fn was_confirmed_within(&self, id: NodeId, limit: Duration) -> bool {
@@ -68,7 +72,11 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn sample_commit(&mut self) {
-        self.readiness.record_commit(self.raft.log().committed, self.max_delay(), self.now);
+        if self.leads() || self.is_confirmed_by_leader() {
+            self.readiness.kept_up_at = Some(self.now);
+        }
+        let commit = self.raft.log().committed.max(self.readiness.leader_commit);
+        self.readiness.record_commit(commit, self.max_delay(), self.now);
     }
 
     /// Adds the times, and tells a follower whether it is healthy. Called for each message that this node sends.

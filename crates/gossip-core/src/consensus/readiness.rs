@@ -23,8 +23,10 @@ pub(super) struct Report {
 
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
-    /// Recent commit indexes, with the time at which each was first seen. Healthy nodes have the first one.
-    commits: VecDeque<(Time, u64)>,
+    /// Recent commit indexes, each with `kept_up_at` as of when it was first seen. Healthy nodes have the first one.
+    commits: VecDeque<(Option<Time>, u64)>,
+    /// When this node last led, or kept up with a leader. A commit that it learns of later may be that old.
+    pub(super) kept_up_at: Option<Time>,
     /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
     pub(super) leader_commit: u64,
     /// The number of election ticks since a leader's last message.
@@ -46,9 +48,10 @@ impl Readiness {
     /// Records the commit index. Followers do so too, because they may become the leader.
     pub(super) fn record_commit(&mut self, commit: u64, max_delay: Duration, now: Time) {
         if self.commits.back().is_none_or(|(_, last)| *last < commit) {
-            self.commits.push_back((now, commit));
+            self.commits.push_back((self.kept_up_at, commit));
         }
-        while self.commits.get(1).is_some_and(|(since, _)| *since + max_delay <= now) {
+        let is_old = |since: &Option<Time>| since.is_none_or(|since| since + max_delay <= now);
+        while self.commits.get(1).is_some_and(|(since, _)| is_old(since)) {
             self.commits.pop_front();
         }
     }

@@ -84,6 +84,34 @@ fn a_follower_that_has_stored_old_entries_is_ready_only_once_it_has_applied_them
     assert_eq!(state(&net, follower), (true, Some(3)));
 }
 
+/// It learns of these commits late, so it cannot tell their age.
+#[test]
+fn a_follower_that_catches_up_is_ready_only_once_it_has_applied_what_it_missed() {
+    // With small messages, the follower has a recent entry of this term before it has the change.
+    let mut net = Net::new(3, 4, Config { max_message_bytes: 64, ..Config::default() });
+    let leader = net.await_leader();
+    let follower = leader % 3 + 1;
+    net.run(SECOND * 2);
+    net.isolate(follower);
+    for n in 1..5 {
+        net.submit(leader, n, NO_WAIT);
+    }
+    net.change(leader, Change::AddNode { name: "n4".into(), address: "n4:1".into() });
+    net.run(SECOND * 4);
+    let missed = net.group(leader).status().applied;
+
+    // Because of the change, the missed entries are stored some time before they are applied.
+    net.slow_disks.insert(follower, 600);
+    net.cut.clear();
+    for n in 5..100 {
+        net.submit(leader, n, NO_WAIT);
+        net.run(STEP);
+        let status = net.group(follower).status();
+        assert!(status.applied >= missed || !status.ready, "{status:?}");
+    }
+    assert!(net.group(follower).status().ready);
+}
+
 /// Until then, neither node knows what earlier leaders have acknowledged.
 #[test]
 fn a_follower_is_ready_only_once_it_has_applied_an_entry_of_its_new_leader() {
