@@ -13,7 +13,7 @@ import os
 import pickle
 import sys
 from types import FunctionType, LazyImportType, ModuleType
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NewType, ParamSpec, TypeAliasType, TypeVarTuple
 
 import cloudpickle  # type: ignore[import-untyped]
 
@@ -21,7 +21,10 @@ from . import _memory_maps
 from ._objects import is_a, names_in
 from ._serve import Handler
 
-_IMPORTABLE = (FunctionType, type, type(functools.cache(len)))
+_CACHED_FUNCTION = type(functools.cache(len))
+# `cloudpickle` refers to these by name, even if their module cannot be imported.
+_ALWAYS_BY_NAME = (_CACHED_FUNCTION, sentinel, TypeAliasType, NewType, ParamSpec, TypeVarTuple)
+_IMPORTABLE = (FunctionType, type, *_ALWAYS_BY_NAME)
 
 
 def dump(handler: Handler, file: BinaryIO) -> None:
@@ -80,6 +83,23 @@ def _resolve_lazy_imports(function: FunctionType) -> None:
             importlib.import_module(module)
 
 
+def _reduce_to_copy(value: Any) -> tuple[Any, ...]:
+    """Describes how to create an object of `_ALWAYS_BY_NAME` again."""
+    if is_a(value, _CACHED_FUNCTION):
+        return _cached, (value.__wrapped__, value.cache_parameters())
+    if is_a(value, sentinel):
+        return functools.partial(sentinel, repr=repr(value)), (value.__name__,)
+    if is_a(value, TypeAliasType):
+        return functools.partial(TypeAliasType, type_params=value.__type_params__), (value.__name__, value.__value__)
+    if is_a(value, NewType):
+        return NewType, (value.__name__, value.__supertype__)
+    return type(value), (value.__name__,)
+
+
+def _cached(function: FunctionType, parameters: dict[str, Any]) -> Any:
+    return functools.lru_cache(**parameters)(function)
+
+
 class _ImportedGlobals:
     """Becomes the globals of a module when it is loaded."""
 
@@ -105,6 +125,8 @@ class _Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
             return _memory_maps.reduce(value, memory_map)
         if value is os.environ:
             return getattr, (os, "environ")
+        if is_a(value, _ALWAYS_BY_NAME) and _module_name(value) is None:
+            return _reduce_to_copy(value)
 
         is_copied_function = is_a(value, FunctionType) and super().reducer_override(value) is not NotImplemented
         if is_copied_function:

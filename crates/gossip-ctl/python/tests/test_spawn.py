@@ -2,6 +2,7 @@
 
 import importlib
 import os
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -40,6 +41,14 @@ lazy import unused_and_missing
 lazy from decimal import Decimal
 def make():
     return lambda _: [str(Decimal(1) / 2), xml.dom.minidom.parseString("<a/>").firstChild.tagName]
+"""
+
+SCRIPT = """
+import functools, typing, gossip_rs
+{definition}
+job = gossip_rs.Job.create("job", range(1), results="out")
+job.worker(start="spawn")(lambda _: {expression}).run()
+print(job.results()[0])
 """
 
 
@@ -83,6 +92,34 @@ def test_a_module_is_not_imported_without_need(import_source: Callable[[str], An
 
 def test_a_copied_function_may_use_lazy_imports(import_source: Callable[[str], Any]) -> None:
     assert spawned(import_source(LAZY_IMPORTS).make()) == ["0.5", "a"]
+
+
+@pytest.mark.parametrize(
+    ("definition", "expression", "expected"),
+    [
+        ("GONE = sentinel('GONE', repr='?'); table = [GONE]", "f'{GONE} {table[0] is GONE}'", "? True"),
+        (
+            "@functools.cache\ndef fib(n): return n if n < 2 else fib(n - 1) + fib(n - 2)",
+            "fib(80)",
+            "23416728348467685",
+        ),
+        ("half = functools.lru_cache(7)(lambda n: n / 2)", "[half(1), half.cache_info().maxsize]", "[0.5, 7]"),
+        ("type Pair[T] = tuple[T, T]\ndef first(pair: Pair[int]): return pair[0]", "first((3, 4))", "3"),
+        ("Id = typing.NewType('Id', int)", "[Id(5), Id.__supertype__ is int]", "[5, True]"),
+        ("P = typing.ParamSpec('P')\ndef call(f: typing.Callable[P, int]): return f()", "call(int)", "0"),
+    ],
+)
+def test_what_a_script_defines_is_copied(definition: str, expression: str, expected: str) -> None:
+    script = SCRIPT.format(definition=definition, expression=expression)
+    variables = {**os.environ, "PYTHONPATH": str(Path(gossip_rs.__file__).parents[1])}
+    output = subprocess.check_output([sys.executable, "-c", script], env=variables, text=True)
+    assert output.strip() == expected
+
+
+def test_a_sentinel_of_a_module_is_not_copied(import_source: Callable[[str], Any]) -> None:
+    prices = import_source("GONE = sentinel('GONE')")
+    gone = prices.GONE
+    assert spawned(lambda _: gone is prices.GONE)
 
 
 def test_threads_are_limited_unless_the_user_has_set_them(monkeypatch: pytest.MonkeyPatch) -> None:
