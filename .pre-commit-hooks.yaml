@@ -1,6 +1,6 @@
 - id: gossip-scan
   name: gossip-scan
-  description: Rejects a commit that adds a secret. Compiles the scanner on first use, which needs Rust and a C compiler.
+  description: Rejects a commit that adds a secret. Compiles the scanner on first use, which needs Python 3.15, Rust and a C compiler.
   entry: gossip-scan --staged
   language: python
   pass_filenames: false
