@@ -10,9 +10,16 @@ from typing import Literal
 
 import pytest
 
+import gossip_rs
+
 PROGRAMS = Path(os.environ.get("GOSSIP_BIN_DIR") or Path(__file__).parents[4] / "target/debug").absolute()
 
 Method = Literal["fork", "spawn"]
+
+
+def script_environment() -> dict[str, str]:
+    """Lets a new interpreter import the package that is being tested."""
+    return {**os.environ, "PYTHONPATH": str(Path(gossip_rs.__file__).parents[1])}
 
 
 class Cluster:

@@ -1,15 +1,12 @@
 """A program for version 0.3.0 gives the same result today, or says what to change."""
 
 import importlib.util
-import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 import released_programs
-
-import gossip_rs
+from conftest import script_environment
 
 # A program whose name starts with one of these needs that library. `packaging/test` installs them.
 LIBRARIES = ["joblib", "pandas", "requests", "sklearn", "sqlalchemy", "tqdm"]
@@ -39,8 +36,7 @@ def run(name: str, *change: str) -> subprocess.CompletedProcess[str]:
     if library in LIBRARIES and importlib.util.find_spec(library) is None:
         pytest.skip(f"{library} is not installed")
     command = [sys.executable, released_programs.__file__, name, *change]
-    environment = {**os.environ, "PYTHONPATH": str(Path(gossip_rs.__file__).parents[1])}
-    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300, check=False)
+    return subprocess.run(command, env=script_environment(), capture_output=True, text=True, timeout=300, check=False)
 
 
 @pytest.mark.parametrize("name", released_programs.PROGRAMS)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from conftest import Cluster, Method
+from conftest import Cluster, Method, script_environment
 
 import gossip_rs
 
@@ -53,8 +53,9 @@ def start() -> Iterator[Start]:
     started: list[subprocess.Popen[bytes]] = []
 
     def start_script(script: str) -> subprocess.Popen[bytes]:
-        variables = {**os.environ, "PYTHONPATH": str(Path(gossip_rs.__file__).parents[1])}
-        started.append(subprocess.Popen([sys.executable, "-c", script], env=variables, start_new_session=True))
+        started.append(
+            subprocess.Popen([sys.executable, "-c", script], env=script_environment(), start_new_session=True)
+        )
         return started[-1]
 
     yield start_script

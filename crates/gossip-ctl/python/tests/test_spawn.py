@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy
 import pytest
+from conftest import script_environment
 
 import gossip_rs
 
@@ -111,8 +112,7 @@ def test_a_copied_function_may_use_lazy_imports(import_source: Callable[[str], A
 )
 def test_what_a_script_defines_is_copied(definition: str, expression: str, expected: str) -> None:
     script = SCRIPT.format(definition=definition, expression=expression)
-    variables = {**os.environ, "PYTHONPATH": str(Path(gossip_rs.__file__).parents[1])}
-    output = subprocess.check_output([sys.executable, "-c", script], env=variables, text=True)
+    output = subprocess.check_output([sys.executable, "-c", script], env=script_environment(), text=True)
     assert output.strip() == expected
 
 
