@@ -292,3 +292,16 @@ fn gossip_worker_selects_the_binary_unless_it_is_a_worker_id() {
         assert!(stderr(&output).contains(expected) && !stderr(&output).contains("--worker host-17"), "{output:?}");
     }
 }
+
+#[test]
+#[ignore = "runs real scanners for half a minute"]
+fn a_scan_is_added_if_the_load_has_left_no_uncommitted_page() {
+    let store = tempfile::tempdir().expect("a folder");
+    // The load ends before a paused scanner can lose its lease.
+    let options = ["--workload", "scan-exactly-once", "--nemesis", "none", "--time-limit", "1", "--test-seed", "4"];
+    let output = verify(&[&["test"], &options[..]].concat(), store.path());
+    assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
+
+    let history = std::fs::read_to_string(store.path().join("latest/history.edn")).expect("a history");
+    assert!(history.contains(":f :strand-page"));
+}

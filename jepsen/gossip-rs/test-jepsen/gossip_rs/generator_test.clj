@@ -68,6 +68,15 @@
       (is (< 20 (count op-ids)))
       (is (< 3.0 (/ (time-of history :start) 1e9) 3.2) "the schedule is followed"))))
 
+(deftest a-scan-is-added-if-a-required-uncommitted-page-is-missing
+  (let [steps-after-heal (fn [workload]
+                           (->> (simulate (settings workload))
+                                (drop-while #(not= :heal (:f %)))
+                                (filter #(and (= :invoke (:type %)) (:scan (:value %))))
+                                (map :f)))]
+    (is (= [:plant :stop-scanners] (take 2 (steps-after-heal "scan-exactly-once"))))
+    (is (empty? (steps-after-heal "lease-exclusivity")))))
+
 (deftest the-seed-determines-a-workers-first-requests
   (let [first-requests (fn [seed]
                          (->> (simulate (settings "full-lifecycle" :test-seed seed))

@@ -2,6 +2,7 @@
 //!
 //! Scans alternate between a folder and git repositories. The scanners get their own faults, in addition to those that
 //! the nemesis injects into the nodes. After all faults, the last scan is completed and every report is read.
+//! If no scan has left an uncommitted page, one more runs on the healthy cluster.
 
 mod corpus;
 mod outcome;
@@ -79,10 +80,10 @@ pub struct Scanning {
     workers: Workers,
     /// Each scan's name and corpus.
     corpora: Vec<(String, Corpus)>,
+    /// The number in the next scan's name.
+    next_number: u32,
     /// Whether the newest scan is still running.
     is_running: bool,
-    /// The last error in starting a scan or supervising its scanners.
-    problem: Option<String>,
     files: tempfile::TempDir,
 }
 
@@ -100,32 +101,30 @@ impl Scanning {
         let mut workers = Workers::new(binary, folder, links.clone(), recorder.clone(), *seed, &watchdog);
         // The disk is outside the run's folder, whose name may contain characters that LD_PRELOAD does not accept.
         workers.disk = setting.loses_power.then(|| Disk::create(&files.path().join("results"))).transpose()?;
-        Ok(Self { workers, setting, corpora: Vec::new(), is_running: false, problem: None, files })
+        Ok(Self { workers, setting, corpora: Vec::new(), next_number: 0, is_running: false, files })
     }
 
     /// Scans until the load is over.
     pub async fn run(mut self, mut load_ended: watch::Receiver<bool>) -> Self {
-        for number in 0_u32.. {
-            if *load_ended.borrow() {
-                break;
-            }
+        while !*load_ended.borrow() {
             let started = tokio::select! {
-                started = self.start(number) => started,
+                started = self.start() => started,
                 _ = load_ended.wait_for(|ended| *ended) => break,
             };
             let worked = match started {
-                Ok(()) => self.work(&load_ended).await,
+                Ok(()) => self.work(|| *load_ended.borrow()).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = worked {
                 // A scan cannot start without a leader.
                 // The retry uses a new name, because this scan may be partially created.
-                self.problem = Some(format!("{error:#}"));
+                tracing::debug!("retrying the scan: {error:#}");
                 sleep(TICK).await;
             }
         }
-        let healed = self.workers.heal().await;
-        self.problem = healed.err().map(|error| format!("{error:#}")).or(self.problem);
+        if let Err(error) = self.workers.heal().await {
+            tracing::warn!("ending the scanners' faults: {error:#}");
+        }
         self
     }
 
@@ -153,7 +152,10 @@ impl Scanning {
         more.iter().copied().chain(bug).collect()
     }
 
-    async fn start(&mut self, number: u32) -> Result<()> {
+    async fn start(&mut self) -> Result<()> {
+        let number = self.next_number;
+        self.next_number += 1;
+
         let name = format!("scan-{number}");
         let root = self.files.path().join(&name);
         let seed = self.setting.seed;
@@ -180,10 +182,10 @@ impl Scanning {
         self.workers.start(&work, &self.environment()).await
     }
 
-    /// Injects faults until the scan or the load ends.
-    async fn work(&mut self, load_ended: &watch::Receiver<bool>) -> Result<()> {
+    /// Injects faults until the scan ends, or `must_stop` is true.
+    async fn work(&mut self, must_stop: impl Fn() -> bool) -> Result<()> {
         for tick in 1_u32.. {
-            if *load_ended.borrow() {
+            if must_stop() {
                 break;
             }
             if self.workers.supervise().await? {
@@ -201,40 +203,63 @@ impl Scanning {
 
     /// After all faults, waits up to `timeout` for the last scan and reads all reports.
     ///
-    /// Returns the scanners' panics, and the harness's own error if no scan could start.
+    /// Returns the scanners' panics, and the harness's own error if the additional scan could not run.
     pub async fn settle(mut self, timeout: Duration) -> (Vec<Finding>, Option<String>) {
+        let stranded_pages = self.finish_and_read(0, timeout).await;
+
+        // The nemesis can keep the scanners from working whenever their own faults hit them.
+        let needs_another = stranded_pages == 0 && !self.is_running;
+        let additional = if needs_another { self.scan_once_more(timeout).await } else { Ok(()) };
+        let problem = additional.err().map(|error| format!("the additional scan: {error:#}"));
+        (std::mem::take(&mut self.workers.panics), problem)
+    }
+
+    async fn scan_once_more(&mut self, timeout: Duration) -> Result<()> {
+        let already_read = self.corpora.len();
+        let until = Instant::now() + timeout;
+        self.start().await?;
+        self.work(|| Instant::now() >= until).await?;
+        self.workers.heal().await?;
+        self.finish_and_read(already_read, timeout).await;
+        Ok(())
+    }
+
+    /// Waits for the running scan, and reads all but the first `skip` reports. Returns the number of uncommitted pages.
+    async fn finish_and_read(&mut self, skip: usize, timeout: Duration) -> usize {
         let until = Instant::now() + timeout;
         while self.is_running && Instant::now() < until {
             match self.workers.supervise().await {
                 Ok(has_ended) => self.is_running = !has_ended,
-                Err(error) => self.problem = Some(format!("{error:#}")),
+                Err(error) => tracing::warn!("supervising the scanners: {error:#}"),
             }
             sleep(TICK).await;
         }
         let last_error = self.workers.last_error().filter(|_| self.is_running).map(str::to_owned);
         self.workers.kill_all().await;
         let last = self.corpora.len().saturating_sub(1);
-        for (number, (scan, _)) in self.corpora.iter().enumerate() {
+        let mut stranded_pages = 0;
+        for (number, (scan, _)) in self.corpora.iter().enumerate().skip(skip) {
+            stranded_pages += self.record_stranded(scan).await.unwrap_or(0);
             self.read(scan, self.is_running && number == last, last_error.as_deref().filter(|_| number == last)).await;
         }
-        // Faults can prevent some scans from starting, which is not an error.
-        let problem = self.problem.filter(|_| self.corpora.is_empty());
-        (std::mem::take(&mut self.workers.panics), problem)
+        stranded_pages
     }
 
-    /// Records a scan's report and its uncommitted pages. `last_error` may explain why the scan did not finish.
-    async fn read(&self, scan: &str, is_running: bool, last_error: Option<&str>) {
-        let ScanSettings { recorder, endpoints, tls, process, .. } = &self.setting;
-        let pages = self.results().join(scan).join("pages");
-        if let Ok(client) = Client::lazy_tls(endpoints.clone(), Options::default(), tls.clone())
-            && let Ok(stranded) = stranded(&client, scan, &pages).await
-        {
-            for page in stranded {
-                recorder.nemesis("strand-page", Value::map([("scan", scan), ("page", &page)]), None);
-            }
+    /// Records a scan's uncommitted pages, and returns their number.
+    async fn record_stranded(&self, scan: &str) -> Result<usize> {
+        let ScanSettings { recorder, endpoints, tls, .. } = &self.setting;
+        let client = Client::lazy_tls(endpoints.clone(), Options::default(), tls.clone())?;
+        let pages = stranded(&client, scan, &self.results().join(scan).join("pages")).await?;
+        for page in &pages {
+            recorder.nemesis("strand-page", Value::map([("scan", scan), ("page", page)]), None);
         }
+        Ok(pages.len())
+    }
+
+    /// Records a scan's report. `last_error` may explain why the scan did not finish.
+    async fn read(&self, scan: &str, is_running: bool, last_error: Option<&str>) {
+        let ScanSettings { binary, environment, recorder, process, .. } = &self.setting;
         let call = recorder.invoke(*process, "read-report", Value::map([("scan", scan)]).with("final?", true));
-        let ScanSettings { binary, environment, .. } = &self.setting;
         match report(binary, environment, &self.arguments("report", scan, &self.with_mutant(&[]))).await {
             Ok((scanned, found)) => call.ok(|sent| sent.with("scanned", scanned).with("found", found)),
             Err(error) => {

@@ -144,7 +144,7 @@
         {:f :skip-scan, :value {:reason reason}}
         scans))))
 
-(defn- final-generator
+(defn- finish-last-scan
   [state]
   [(gen/time-limit 60 (finish-scan state))
    (gen/once (fn []
@@ -153,6 +153,18 @@
                    {:f           :read-report
                     :value       {:scan running, :final? true}
                     :unfinished? true}))))])
+
+(defn- additional-scan
+  "One more scan on the healthy cluster, if none has left an uncommitted page.
+  The nemesis can keep the scanners from working whenever their own faults hit them."
+  [opts state]
+  (delay
+    (let [{:keys [running uncommitted]} @state
+          scan                          "scan-additional"]
+      (when (and (nil? running) (empty? uncommitted))
+        [{:f :plant, :value {:scan scan}}
+         (scanner-faults opts 0 scan)
+         (finish-last-scan state)]))))
 
 (defn- handlers
   [state]
@@ -177,7 +189,9 @@
   (let [state (atom {:skipped nil, :running nil, :ended? false, :uncommitted {}})]
     {:names           #{:scan}
      :generator       (load-generator opts state intensive?)
-     :final-generator (final-generator state)
+     :final-generator [(finish-last-scan state)
+                       (when intensive?
+                         (additional-scan opts state))]
      :handlers        (handlers state)
      :setup-node      (partial setup-node! state (or intensive? (:scanner-mutant? opts)))
      :teardown-node   shared/remove!

@@ -6,7 +6,8 @@
 
   Violations: a report lacks a file or a secret, or has one twice (S9). A scan
   does not finish (S6). The run is unknown unless some scanner stored a page after
-  losing its lease, which the report must ignore."
+  losing its lease, which the report must ignore. If none has done so when the
+  faults end, one more scan runs."
   (:require
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
