@@ -29,6 +29,9 @@ pub(super) use types::{Action, Delay, Observation, Pong, Settings, View};
 use super::ids::NodeId;
 use crate::time::Time;
 
+/// For how long a replaced leader counts as slow. Later it may have recovered, and another node may be slower.
+const SLOW_PREDECESSOR_MEMORY: Duration = Duration::from_secs(10);
+
 /// The policy of one node.
 #[derive(Debug)]
 pub(super) struct Leadership {
@@ -38,6 +41,8 @@ pub(super) struct Leadership {
     /// When the term or the leader last changed.
     since: Time,
     cause: Cause,
+    /// The node that last lost the leadership.
+    predecessor: Option<NodeId>,
     /// The cause of the change that this node has started, and until when that change is expected.
     intent: Option<(Cause, Time)>,
     next_ping: Time,
@@ -56,6 +61,7 @@ impl Leadership {
             leader: None,
             since: now,
             cause: Cause::Start,
+            predecessor: None,
             intent: None,
             next_ping: now,
             peers: Peers::default(),
@@ -110,6 +116,7 @@ impl Leadership {
     fn change_leader(&mut self, view: &View) {
         if let Some(lost) = self.leader {
             self.cause = self.cause_of_loss(view, lost);
+            self.predecessor = Some(lost);
         }
         // A leader that is lost and found again in one term is no faster than before.
         if view.term != self.term {
@@ -205,6 +212,13 @@ impl Leadership {
     /// The cause of the change of leader that this node is carrying out.
     pub(super) fn intended(&self, now: Time) -> Option<Cause> {
         self.intent.filter(|(_, until)| now < *until).map(|(cause, _)| cause)
+    }
+
+    /// The previous leader, if it was recently replaced because it was slow.
+    pub(super) fn slow_predecessor(&self, now: Time) -> Option<NodeId> {
+        let was_slow = matches!(self.cause, Cause::SlowDisk | Cause::SlowReplication | Cause::SlowLinks);
+        let is_recent = now - self.since < SLOW_PREDECESSOR_MEMORY;
+        self.predecessor.filter(|_| was_slow && is_recent)
     }
 
     /// Why this node last lost its leader, or its own leadership.

@@ -87,13 +87,58 @@ fn a_transfer_succeeds_between_distant_nodes() {
 #[test]
 fn a_leader_whose_heartbeats_arrive_but_whose_entries_do_not_is_replaced() {
     for nodes in [3, 5] {
-        let (mut net, old) = Net::settled(nodes, 3);
-        net.delayed_data.extend((1..=nodes).map(|to| ((old, to), Vec::new())));
-        net.submit(old, 1, NO_WAIT);
-        net.run(SECOND * 3 / 2);
-        let next = net.leader().expect("a leader");
+        let (mut net, old, next) = replace_slow_leader(nodes, 3);
         assert_serves(&mut net, next);
         assert_eq!([old, next].map(|id| net.group(id).change_cause()), [Cause::SlowReplication; 2]);
+    }
+}
+
+/// Lets the first leader lose its entries until it is replaced. Returns that node and its successor.
+fn replace_slow_leader(nodes: u64, seed: u64) -> (Net, u64, u64) {
+    let (mut net, slow) = Net::settled(nodes, seed);
+    net.delayed_data.extend((1..=nodes).map(|to| ((slow, to), Vec::new())));
+    net.submit(slow, 1, NO_WAIT);
+    net.run(SECOND * 3 / 2);
+
+    let successor = net.leader().expect("a leader");
+    assert_ne!(successor, slow);
+    (net, slow, successor)
+}
+
+#[test]
+fn a_leader_does_not_hand_over_to_the_slow_one_that_it_has_replaced() {
+    for (nodes, seed) in [3, 5].into_iter().flat_map(|nodes| (0..8).map(move |seed| (nodes, seed))) {
+        for is_removal in [false, true] {
+            let (mut net, slow, successor) = replace_slow_leader(nodes, seed);
+            let name = format!("n{successor}");
+            let change = if is_removal { Change::RemoveNode { name } } else { Change::TransferLeader { to: None } };
+            net.change(successor, change);
+            net.run(SECOND / 5);
+
+            let third = net.leader().filter(|id| ![slow, successor].contains(id));
+            assert!(third.is_some(), "{nodes} nodes, seed {seed}: the leaders were {:?}", net.leaders);
+            assert_serves(&mut net, third.unwrap());
+        }
+    }
+}
+
+#[test]
+fn a_replaced_leader_is_chosen_again_much_later_or_if_the_others_are_far_behind() {
+    for (lag, seconds_later) in [(100, 0), (1, 10)] {
+        let (mut net, slow, successor) = replace_slow_leader(3, 3);
+        net.delayed_data.clear();
+        net.run(SECOND * seconds_later);
+
+        let behind = (1..=3).find(|id| ![slow, successor].contains(id)).unwrap();
+        net.delayed_data.insert((successor, behind), Vec::new());
+        for command in 0..lag {
+            net.submit(successor, command, NO_WAIT);
+        }
+        net.run(SECOND / 5);
+
+        net.change(successor, Change::TransferLeader { to: None });
+        net.run(SECOND / 5);
+        assert_eq!(net.leader(), Some(slow), "a lag of {lag}, {seconds_later} s later");
     }
 }
 

@@ -74,6 +74,12 @@ fn a_learner_that_is_cut_off_stops_redirecting_workers_to_a_dead_leader() {
 }
 
 #[test]
+fn a_leader_that_is_being_removed_stops_handing_over_to_a_node_whose_entries_are_lost() {
+    let plan = Plan { liveness: true, ..Plan::new(800_290_216, AllFaults, Length::Normal) };
+    assert_eq!(run(&plan).violation, None);
+}
+
+#[test]
 fn ordinary_seeds_push_unless_the_build_is_old() {
     for (builds, pushes) in [(Builds::New, true), (Builds::Upgraded, true), (Builds::Old, false)] {
         let ordinary = Plan { builds: Some(builds), ..Plan::new(1, CommonFaults, Length::Normal) };
