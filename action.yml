@@ -58,7 +58,7 @@ runs:
         key: gossip-scan-${{ runner.os }}-${{ runner.arch }}-${{ steps.source.outputs.digest }}
     - if: inputs.program == '' && inputs.archive-url == '' && steps.cache.outputs.cache-hit != 'true'
       shell: bash
-      run: cd "$GITHUB_ACTION_PATH" && cargo install --locked --force --path crates/gossip-scan --root "$RUNNER_TEMP/gossip-scan"
+      run: cd "$GITHUB_ACTION_PATH" && cargo install --locked --force --path crates/apps/gossip-scan --root "$RUNNER_TEMP/gossip-scan"
     # Saved before the scan, because a job that finds secrets fails.
     - if: inputs.program == '' && inputs.archive-url == '' && steps.cache.outputs.cache-hit != 'true'
       uses: actions/cache/save@v6

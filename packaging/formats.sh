@@ -49,8 +49,8 @@ CONTROL
 pack_wheels() {
     local package=$work/wheel-gossip-rs-$2/gossip_rs
     pack_wheel "$1" "$2" gossip-scan 'Finds leaked secrets in files, buckets and git history' '' gossip-scan
-    install -D --mode=644 --target-directory="$package" crates/gossip-ctl/python/gossip_rs/{*.py,py.typed}
-    install -D --mode=644 --target-directory="$package/_fork" crates/gossip-ctl/python/gossip_rs/_fork/*.py
+    install -D --mode=644 --target-directory="$package" crates/apps/python/gossip_rs/{*.py,py.typed}
+    install -D --mode=644 --target-directory="$package/_fork" crates/apps/python/gossip_rs/_fork/*.py
     pack_wheel "$1" "$2" gossip-rs 'Runs a function or a command for every item of a job, on many machines' \
         $'Requires-Python: >=3.15\nRequires-Dist: cloudpickle>=3.1.3' gossipctl gossip-worker
 }

@@ -23,7 +23,7 @@ build_optimized() { optimized_cargo build "${optimized_programs[@]}" --bin=gossi
 # Prints `--test=NAME` for each test program of the workspace, except that of the nightly runner.
 test_programs() {
     local file
-    for file in crates/{,testing/}gossip-*/tests/{*.rs,*/main.rs}; do
+    for file in crates/{,apps/,testing/}gossip-*/tests/{*.rs,*/main.rs}; do
         if [[ -f $file && $file != */gossip-client-sim/* ]]; then
             echo "--test=$(basename "${file%/main.rs}" .rs)"
         fi
@@ -83,10 +83,10 @@ check_groups() {
         return 1
     fi
     # The second build compiles only some test programs, so it cannot list the planted bugs of others.
-    for program in $(grep -rlF 'feature = "mutants"' crates/{,testing/}*/tests | sed -E 's,.*/tests/([^/.]+).*,\1,'); do
+    for program in $(grep -rlF 'feature = "mutants"' crates/{,apps/,testing/}gossip-*/tests | sed -E 's,.*/tests/([^/.]+).*,\1,'); do
         [[ " ${optimized_programs[*]} " == *" --test=$program "* ]] || { echo "add $program to optimized_programs" >&2 && return 1; }
     done
-    if grep -r -C1 'cfg(.*feature = "mutants"' crates/{,testing/}*/src | grep -E '#\[((tokio::)?test|cfg\(.*\btest\b)'; then
+    if grep -r -C1 'cfg(.*feature = "mutants"' crates/{,apps/,testing/}gossip-*/src | grep -E '#\[((tokio::)?test|cfg\(.*\btest\b)'; then
         echo 'a test of a planted bug must be in one of optimized_programs, not a unit test' >&2
         return 1
     fi

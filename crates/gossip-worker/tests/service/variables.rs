@@ -88,8 +88,8 @@ async fn a_misspelled_variable_is_named_when_it_makes_the_start_fail() {
 
 #[tokio::test]
 async fn no_variable_of_the_clients_tools_and_deployments_is_named() {
-    let sources = "crates/gossip-client/src crates/gossip-ctl/src crates/gossip-ctl/python/gossip_rs \
-        crates/gossip-scan/src crates/testing/gossip-harness/src crates/testing/gossip-release/src \
+    let sources = "crates/gossip-client/src crates/gossip-ctl/src crates/apps/python/gossip_rs \
+        crates/apps/gossip-scan/src crates/testing/gossip-harness/src crates/testing/gossip-release/src \
         crates/testing/gossip-maelstrom/src deploy docker docker-compose.yml jepsen/gossip-rs/bin \
         jepsen/gossip-rs/resources jepsen/gossip-rs/src packaging tools Makefile";
     let mut grep = Command::new("grep");

@@ -208,7 +208,7 @@ fn cycles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>>
 
 #[test]
 fn no_import_cycle_ties_modules_together() {
-    let crates = ["", "testing"].map(|folder| root().join("crates").join(folder));
+    let crates = ["", "apps", "testing"].map(|folder| root().join("crates").join(folder));
     let folders = crates.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder of crates"));
     for folder in folders.map(|e| e.expect("an entry").path()).filter(|folder| folder.join("src").is_dir()) {
         let source = folder.join("src");

@@ -18,7 +18,7 @@ const ROUNDS: usize = 5;
 
 const PROGRAM: &str = include_str!("squares.py");
 const VECTORS: &str = include_str!("vectors.py");
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../gossip-ctl/python");
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../apps/python");
 
 pub(super) fn print(endpoints: &str, folder: &Path) -> Result<()> {
     // `python3` may be a script that selects a version. Its start time would add to both sides.

@@ -13,7 +13,7 @@ fn push(sandbox: &Sandbox, branch: &str, before: &str, after: &str) -> (Outcome,
 fn run(sandbox: &Sandbox, event: &str, branch: &str, before: &str, after: &str) -> (Outcome, Option<String>) {
     sandbox.git("r", &format!("update-ref refs/remotes/origin/{branch} {after}"));
     sandbox.write("outputs", "");
-    let mut script = sandbox.program(concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/action-scan"), "");
+    let mut script = sandbox.program(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging/action-scan"), "");
     script.env("GITHUB_OUTPUT", sandbox.path("outputs")).env("GITHUB_REF", format!("refs/heads/{branch}")).envs([
         ("GITHUB_EVENT_NAME", event),
         ("SCAN_PROGRAM", env!("CARGO_BIN_EXE_gossip-scan")),
