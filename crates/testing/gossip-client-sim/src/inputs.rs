@@ -8,9 +8,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use gossip_check::history::{self, Value};
 use gossip_core::mutants::Planted;
-use gossip_harness::result::{self, RunResult};
-use gossip_harness::schedule::{Action, Schedule, node_name};
-use gossip_harness::store::Folder;
+use gossip_testkit::record::result::{self, RunResult};
+use gossip_testkit::record::store::Folder;
+use gossip_testkit::schedule::{Action, Schedule, node_name};
 
 /// The largest concurrency of a stored run.
 const MAX_WORKERS: usize = 1_000;

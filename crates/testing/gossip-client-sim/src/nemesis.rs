@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use gossip_check::faults::{Effect, Fault, starts};
 use gossip_check::history::Value;
 use gossip_client::Client;
-use gossip_harness::recorder::Recorder;
-use gossip_harness::schedule::{Action, FaultTarget, SlowNodes, node_name};
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::schedule::{Action, FaultTarget, SlowNodes, node_name};
 
 use crate::scenario::{Extra, START, Scenario};
 use crate::world::findings::{Finding, count};

@@ -11,11 +11,11 @@ use gossip_check::faults::HEAL;
 use gossip_check::history::Value;
 use gossip_check::judge::Validity;
 use gossip_client::{Client, Options};
-use gossip_harness::contract::{self, Contract};
-use gossip_harness::coverage::Coverage;
-use gossip_harness::quiet::{self, Samples};
-use gossip_harness::schedule::node_name;
-use gossip_harness::workload::{Caller, Duplicates, NodeAddress, Start, Watcher};
+use gossip_testkit::calls::{Caller, Duplicates, NodeAddress, Start, Watcher};
+use gossip_testkit::contract::{self, Contract};
+use gossip_testkit::quiet::{self, Samples};
+use gossip_testkit::record::coverage::Coverage;
+use gossip_testkit::schedule::node_name;
 use tokio::task::JoinHandle;
 
 use crate::load::shared::Shared;

@@ -8,10 +8,10 @@ use anyhow::Result;
 use gossip_check::history;
 use gossip_check::judge::{Doubt, Validity};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
-use gossip_harness::contract::TENANTS;
-use gossip_harness::result::{self, RunResult};
-use gossip_harness::schedule::node_name;
-use gossip_harness::store::Folder;
+use gossip_testkit::contract::TENANTS;
+use gossip_testkit::record::result::{self, RunResult};
+use gossip_testkit::record::store::Folder;
+use gossip_testkit::schedule::node_name;
 use serde::{Deserialize, Serialize};
 
 use crate::inputs::NODES_COMMENT;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use clap::Parser;
-use gossip_harness::cluster::Tuning;
-use gossip_harness::rng::Stream;
-use gossip_harness::schedule::{Action, LinkFault, Nemesis, Planner, Schedule, Shape, node_name};
+use gossip_testkit::rng::Stream;
+use gossip_testkit::schedule::{Action, LinkFault, Nemesis, Planner, Schedule, Shape, node_name};
+use gossip_testkit::tuning::Tuning;
 use gossip_worker::config::{Cli, Settings};
 
 use crate::inputs::Inputs;

@@ -7,7 +7,7 @@ mod edits;
 mod scripts;
 
 use gossip_check::table::Table;
-use gossip_harness::schedule::{Nemesis, Planner, Shape};
+use gossip_testkit::schedule::{Nemesis, Planner, Shape};
 use strum::VariantArray;
 
 use crate::inputs::Inputs;

@@ -16,20 +16,21 @@ use clap::{Parser, Subcommand};
 use gossip_check::history::Value;
 use gossip_check::judge::{Options, Validity, check_file};
 use gossip_check::report::{RunInfo, stderr, stdout, text};
+use gossip_testkit::exit::CRASH;
+use gossip_testkit::record::store::Unwritable;
+use gossip_testkit::rng::Stream;
+use gossip_testkit::shell::quoted;
 use tokio::sync::watch;
 
 use self::many::{AllArgs, MutantArgs};
-use self::options::{RunArgs, Spec, quoted};
+use self::options::{RunArgs, Spec};
 use self::shrink::ShrinkArgs;
 use self::signals::stop_signal;
 use self::stored::ServeArgs;
 use crate::exit::refuse;
-pub use crate::exit::{BAD_ARGUMENTS, CRASH};
 use crate::jepsen::disk::{self, DiskCommand};
 use crate::jepsen::{self, catalog};
 use crate::load::scan;
-use crate::record::store::Unwritable;
-use crate::rng::Stream;
 use crate::run::progress::Progress;
 use crate::run::runner::{self, Outcome, Run};
 

@@ -10,7 +10,6 @@ pub mod machine;
 mod points;
 mod process;
 mod settings;
-mod tuning;
 mod watchdog;
 mod wiring;
 
@@ -19,6 +18,5 @@ pub use local::{Cluster, Node, NodeEnded, NotServing, Plan};
 pub use points::Points;
 pub use process::{Environment, Process};
 pub use settings::Settings;
-pub use tuning::Tuning;
 pub use watchdog::Watchdog;
 pub use wiring::Wiring;

@@ -1,11 +1,7 @@
-//! The exit codes of `gossip-verify` that are not verdicts.
+//! How `gossip-verify` refuses a command line.
 
 use gossip_check::report::stderr;
-
-/// The exit code for bad arguments, the same as Jepsen's.
-pub const BAD_ARGUMENTS: u8 = 254;
-/// The exit code for a crash of the harness.
-pub const CRASH: u8 = 255;
+use gossip_testkit::exit::BAD_ARGUMENTS;
 
 /// Reports a bad argument, and returns its exit code.
 pub(crate) fn refuse(line: &str) -> u8 {

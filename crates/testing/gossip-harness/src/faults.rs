@@ -1,6 +1,5 @@
-//! The fault schedule, and the mechanisms that break links and disks.
+//! The mechanisms that break links, disks and name resolution.
 
 pub mod hosts;
 pub mod power_loss;
 pub mod proxy;
-pub mod schedule;

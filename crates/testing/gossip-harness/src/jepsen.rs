@@ -17,18 +17,18 @@ use gossip_check::history::{self, Op, Recording, Value};
 use gossip_check::judge::{Checker, Diagnostics, Doubt, HARNESS, Source, Starvation, Validity, Verdict, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
+use gossip_testkit::mutants::{self, CLOJURE, ELLE, KNOSSOS};
+use gossip_testkit::quiet::{self, Samples};
+use gossip_testkit::record::result::{self, Check, RunResult};
+use gossip_testkit::record::store::Folder;
+use gossip_testkit::tuning::Tuning;
 use serde::de::DeserializeOwned;
 
-use crate::cluster::{Tuning, logs};
+use crate::cluster::logs;
 use crate::exit::refuse;
-use crate::load::scan;
 use crate::load::side_load::large_writes;
-use crate::record::result::{self, Check, RunResult};
-use crate::record::store::Folder;
-use crate::run::mutants::{self, CLOJURE, ELLE, KNOSSOS};
 use crate::run::names;
 use crate::run::node_load::NodeLoad;
-use crate::run::quiet::{self, Samples};
 use crate::run::runner::Run;
 use crate::run::spec::Spec;
 use crate::run::starvation::{self, Measured, Monitor};
@@ -71,7 +71,7 @@ pub(crate) fn plan(spec: &Spec) -> u8 {
         format!(":node-settings {}", or_nil(settings_edn(spec))),
         format!(":fault-points? {}", run.schedule().arms_points()),
         format!(":harness-mutant? {}", spec.mutant != spec.compiled_mutant().cloned()),
-        format!(":scanner-mutant? {}", spec.mutant.as_deref().is_some_and(scan::is_of_scanner)),
+        format!(":scanner-mutant? {}", spec.mutant.as_deref().is_some_and(mutants::is_of_scanner)),
         format!(":max-extension-s {}", spec.max_extension().as_secs()),
         format!(":drift-margin-ppm {}", gossip_check::DRIFT_MARGIN_PPM),
         format!(":lease-lost {}", reasons(|row| row.lease_lost)),

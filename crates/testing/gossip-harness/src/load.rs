@@ -1,6 +1,5 @@
-//! What clients do during a run: the workloads, the real programs that they start, and the load beside them.
+//! What clients do during a run: the workers, the real programs that they start, and the load beside them.
 
-pub mod contract;
 pub mod gate;
 pub mod gossipctl;
 pub mod job;
@@ -9,4 +8,4 @@ pub mod pool;
 pub mod rate_limiter;
 pub mod scan;
 pub mod side_load;
-pub mod workload;
+pub mod workers;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use gossip_check::judge::Diagnostics;
 use gossip_client::{Amounts, Client, Consistency};
-use gossip_harness::cluster::{Cluster, Plan, Tuning};
-use gossip_harness::side_load::flood::{Flood, GROWING_TENANT, HELD, TENANT};
+use gossip_harness::cluster::{Cluster, Plan};
+use gossip_harness::load::side_load::flood::{Flood, GROWING_TENANT, HELD, TENANT};
+use gossip_testkit::tuning::Tuning;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

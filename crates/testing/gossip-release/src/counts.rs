@@ -1,7 +1,7 @@
 //! The column `checks` of a row: the figures of a run's result, such as `S1 12, guard-lost 2, fault:kill 3`.
 
-use gossip_harness::coverage;
-use gossip_harness::result::RunResult;
+use gossip_testkit::record::coverage;
+use gossip_testkit::record::result::RunResult;
 
 /// The longest outage.
 pub(crate) const OUTAGE_MS: &str = "outage-ms";

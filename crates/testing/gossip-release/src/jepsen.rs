@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use gossip_check::judge::Validity;
-use gossip_harness::result::RunResult;
+use gossip_testkit::record::result::RunResult;
 
 use self::batch::{Batch, Lost};
 use crate::process::{self, Exit};

@@ -11,8 +11,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
-use gossip_harness::mutants::{NO_USEFUL_SEED, Planted};
-use gossip_harness::schedule::{Nemesis, Planner, Shape};
+use gossip_testkit::mutants::{NO_USEFUL_SEED, Planted};
+use gossip_testkit::schedule::{Nemesis, Planner, Shape};
 use serde::{Deserialize, Serialize};
 
 use crate::jepsen::{self, Outcome, Runner};

@@ -25,7 +25,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use gossip_check::judge::Validity;
 use gossip_check::report::stderr;
-use gossip_harness::cli::{BAD_ARGUMENTS, CRASH};
+use gossip_testkit::exit::{BAD_ARGUMENTS, CRASH};
 
 use crate::settings::BadInput;
 

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use anyhow::Result;
-use gossip_harness::mutants::{self, Planted};
-use gossip_harness::schedule::Nemesis;
-use gossip_harness::workload::Kind;
+use gossip_testkit::mutants::{self, Planted};
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 use sha2::{Digest, Sha256};
 
 use crate::settings::{Part, Purpose, ROTATION_NIGHTS, Selection, Settings};

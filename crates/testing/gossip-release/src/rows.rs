@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use gossip_check::judge::Validity;
-use gossip_harness::coverage;
-use gossip_harness::events::Counts;
-use gossip_harness::result::RunResult;
+use gossip_testkit::record::coverage;
+use gossip_testkit::record::events::Counts;
+use gossip_testkit::record::result::RunResult;
 
 use crate::counts;
 use crate::settings::Part;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
-use gossip_harness::rng::fresh_seed;
-use gossip_harness::schedule::Nemesis;
-use gossip_harness::spec::quoted;
+use gossip_testkit::rng::fresh_seed;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::shell::quoted;
 
 use crate::checkout::Checkout;
 use crate::suite::Suite;

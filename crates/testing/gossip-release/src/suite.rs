@@ -4,8 +4,8 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{Context, Result};
-use gossip_harness::schedule::Nemesis;
-use gossip_harness::workload::Kind;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 
 const CLOJURE_SOURCES: &str = "jepsen/gossip-rs/src/gossip_rs";
 

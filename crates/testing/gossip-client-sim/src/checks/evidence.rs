@@ -3,7 +3,7 @@
 use gossip_check::bounds::{self, Bound};
 use gossip_core::coordination::answer::Grant;
 use gossip_core::coordination::{Answer, Op};
-use gossip_harness::contract;
+use gossip_testkit::contract;
 
 use crate::record::{Event, Record};
 use crate::world::findings::{Checked, Finding};

@@ -1,7 +1,7 @@
 //! The faults that strike during a step, just after it, or after an idle time.
 
 use anyhow::Result;
-use gossip_harness::schedule::{Action, ClientFault, FaultTarget, LinkFault, PartitionShape, SlowNodes, node_name};
+use gossip_testkit::schedule::{Action, ClientFault, FaultTarget, LinkFault, PartitionShape, SlowNodes, node_name};
 
 use crate::load::shared::Shared;
 use crate::nemesis::Nemesis;

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
 use gossip_client::Consistency;
-use gossip_harness::schedule::node_name;
+use gossip_testkit::schedule::node_name;
 use gossip_worker::backup::Backup;
 use gossip_worker::restore::Target;
 

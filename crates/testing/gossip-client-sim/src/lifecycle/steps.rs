@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use gossip_client::OpId;
-use gossip_harness::schedule::{LinkFault, node_name};
+use gossip_testkit::schedule::{LinkFault, node_name};
 
 use super::faults::{Faults, await_clients_before_removing, await_leader};
 use super::gossipctl;

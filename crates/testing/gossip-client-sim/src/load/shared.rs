@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use gossip_client::{Error, LeaseGuard};
-use gossip_harness::recorder::Recorder;
+use gossip_testkit::record::recorder::Recorder;
 use tokio::sync::watch;
 
 use crate::record::{Denial, Effect, Record};

@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use gossip_check::model::{Mutation, Root, Write};
 use gossip_client::{Client, Cursor, Finish, Grant, LeaseGuard, LeaseOptions, Options, ShardSpec};
-use gossip_harness::schedule::Action;
-use gossip_harness::workload::answers::{cursor, range};
+use gossip_testkit::calls::answers::{cursor, range};
+use gossip_testkit::schedule::Action;
 use tokio::time::timeout;
 
 use super::calls::{Caller, NEVER, call_timeout, write};

@@ -2,7 +2,7 @@
 //!
 //! After a cut, a Jepsen run retransmits the data, and a local run resets the connections. Here the seed chooses.
 
-use gossip_harness::schedule::{ClientFault, LinkFault, PartitionShape, node_name};
+use gossip_testkit::schedule::{ClientFault, LinkFault, PartitionShape, node_name};
 use tokio::io::AsyncWriteExt;
 
 use crate::world::findings::Finding;

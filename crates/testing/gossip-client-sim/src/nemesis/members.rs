@@ -1,7 +1,7 @@
 //! Removes nodes and adds them again. A change that another fault interrupts is finished by the next [`grow`].
 
 use gossip_client::Client;
-use gossip_harness::schedule::node_name;
+use gossip_testkit::schedule::node_name;
 use tokio::time::timeout;
 
 use crate::world::findings::{Checked, ensure};

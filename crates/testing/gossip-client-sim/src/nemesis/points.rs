@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use gossip_harness::schedule::Point;
 use gossip_storage::backend::{Backend, OpenMode};
+use gossip_testkit::schedule::Point;
 
 use crate::scenario::Scenario;
 use crate::world::nodes;

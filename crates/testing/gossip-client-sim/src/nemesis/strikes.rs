@@ -2,7 +2,7 @@
 //!
 //! Many bugs need a fault within milliseconds of such an event, which a schedule almost never has.
 
-use gossip_harness::schedule::{Action, FaultTarget, LinkFault, PartitionShape, SlowNodes};
+use gossip_testkit::schedule::{Action, FaultTarget, LinkFault, PartitionShape, SlowNodes};
 
 use super::Nemesis;
 use crate::world::network::LINK_FAULTS;

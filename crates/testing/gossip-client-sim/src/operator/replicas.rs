@@ -1,7 +1,7 @@
 //! Compares the nodes' states, and checks that the nodes have reached the same verdict without being asked.
 
 use gossip_client::{Agreement, Client, Consistency};
-use gossip_harness::schedule::node_name;
+use gossip_testkit::schedule::node_name;
 
 use crate::world::findings::{Checked, Finding, ensure};
 use crate::world::nodes;

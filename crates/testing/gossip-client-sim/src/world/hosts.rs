@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use gossip_harness::schedule::node_name;
+use gossip_testkit::schedule::node_name;
 use tokio::runtime::{Handle, Id};
 use tokio::time::Instant;
 

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use gossip_core::coordination::{Answer, Command, Op, OpId, Rejection, Stamp};
-use gossip_harness::contract::difference;
 use gossip_proto::errors::ErrorDetail;
+use gossip_testkit::contract::difference;
 use tonic::Status;
 
 use super::findings::Finding;

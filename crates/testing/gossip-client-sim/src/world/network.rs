@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use gossip_harness::schedule::{ClientFault, LinkFault};
+use gossip_testkit::schedule::{ClientFault, LinkFault};
 use turmoil::{Protocol, Segment, Sim};
 
 use super::hosts::Host;

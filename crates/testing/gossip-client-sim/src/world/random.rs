@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use gossip_harness::rng::Stream;
+use gossip_testkit::rng::Stream;
 
 thread_local! {
     static RANDOM: RefCell<Stream> = RefCell::new(Stream::new(0, ""));

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use gossip_harness::events;
+use gossip_testkit::record::events;
 
 use super::findings::count;
 use super::time::{Millis, TICK, now, wait_for};

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker, ready};
 
 use futures::task::AtomicWaker;
-use gossip_harness::schedule::LinkFault;
+use gossip_testkit::schedule::LinkFault;
 use gossip_tls::tcp::{Pending, Socket, TcpStream};
 use gossip_worker::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};

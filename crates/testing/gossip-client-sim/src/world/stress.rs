@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use gossip_harness::rng::Stream;
+use gossip_testkit::rng::Stream;
 
 use super::findings::count;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gossip_client::clock::{Clock, Moment};
-use gossip_harness::schedule::Skew;
+use gossip_testkit::schedule::Skew;
 
 use super::hosts;
 

@@ -1,6 +1,6 @@
 //! Records the injected faults of each step, and what the nodes report about themselves meanwhile.
 
-use gossip_harness::schedule::Skew;
+use gossip_testkit::schedule::Skew;
 
 use super::hosts::Host;
 use super::incidents::{INCIDENTS, Incident};

@@ -5,7 +5,7 @@
 use std::fs;
 
 use gossip_fuzz::scratch;
-use gossip_harness::schedule::{Nemesis, Planner, Schedule, Shape, node_name};
+use gossip_testkit::schedule::{Nemesis, Planner, Schedule, Shape, node_name};
 
 gossip_fuzz::target!();
 

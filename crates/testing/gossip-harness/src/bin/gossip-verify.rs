@@ -4,7 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use gossip_harness::cli::{self, BAD_ARGUMENTS, CRASH, Cli};
+use gossip_harness::cli::{self, Cli};
+use gossip_testkit::exit::{BAD_ARGUMENTS, CRASH};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// A history consists of many small values, which mimalloc allocates faster than the system allocator.

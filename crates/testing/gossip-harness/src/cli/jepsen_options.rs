@@ -2,8 +2,7 @@
 
 use clap::Args;
 use gossip_check::report::stderr;
-
-use crate::faults::schedule::node_name;
+use gossip_testkit::schedule::node_name;
 
 /// The value of `--nodes`.
 #[derive(Clone, Debug)]

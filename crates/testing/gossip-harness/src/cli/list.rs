@@ -1,9 +1,8 @@
 //! `gossip-verify list`: the workloads and nemeses, for people.
 
 use gossip_check::report::{stderr, stdout};
-
-use crate::faults::schedule::Nemesis;
-use crate::load::workload::Kind;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 
 /// Prints the names to standard output, where scripts read them.
 /// The description below each name goes to standard error.

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::Either;
+use gossip_testkit::schedule::Nemesis;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-use crate::faults::schedule::Nemesis;
 
 /// A run's shared or exclusive use of the machine, which ends when this is dropped.
 type Reservation<'a> = Either<RwLockReadGuard<'a, ()>, RwLockWriteGuard<'a, ()>>;

@@ -5,15 +5,15 @@ use std::sync::{LazyLock, OnceLock};
 
 use clap::Args;
 use gossip_check::report::stderr;
+use gossip_testkit::rng::fresh_seed;
+use gossip_testkit::schedule::{Nemesis, Planner, Schedule};
+use gossip_testkit::workload::Kind;
 
 use super::jepsen_options::{Concurrency, Nodes, RemoteArgs};
 use crate::cluster::Settings;
-use crate::faults::schedule::{Nemesis, Planner, Schedule};
-use crate::load::workload::Kind;
-use crate::rng::fresh_seed;
 pub use crate::run::names::{nemeses, nemesis, workload};
+pub use crate::run::spec::Spec;
 use crate::run::spec::{MAX_TIME_LIMIT_S, Replay};
-pub use crate::run::spec::{Spec, quoted};
 
 /// `GOSSIP_WORKER`, the former name of `GOSSIP_VERIFY_WORKER`.
 /// For `gossipctl` it holds a worker id, so it counts here only if it is a path or the name of a program.
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn custom_steps_with_effects_overlap_partitions_but_no_kill_or_pause() {
-        use crate::faults::schedule::Action;
+        use gossip_testkit::schedule::Action;
         let overlapped = |option: &str| {
             let schedule =
                 spec(&format!("--nemesis combined,custom --time-limit 600 --seed 1 {option}")).unwrap().schedule();
@@ -414,16 +414,6 @@ mod tests {
         let first = run.spec().unwrap();
         drop(file);
         assert_eq!(run.spec().unwrap().replay, first.replay);
-    }
-
-    #[test]
-    fn a_printed_path_is_one_word_to_a_shell() {
-        assert_eq!(quoted("target/w".as_ref()), "target/w");
-        for (path, word) in
-            [("my build/w", "my build/w"), ("it's;$HOME\"", "it's;$HOME\""), ("--version", "./--version")]
-        {
-            assert_eq!(shlex::split(&quoted(path.as_ref())).unwrap(), [word]);
-        }
     }
 
     #[test]

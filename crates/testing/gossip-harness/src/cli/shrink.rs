@@ -10,13 +10,13 @@ use gossip_check::guarantees::{Class, Invariant};
 use gossip_check::history::Value;
 use gossip_check::judge::Validity;
 use gossip_check::report::{stderr, stdout};
+use gossip_testkit::record::result::RunResult;
 use tokio::sync::watch;
 
 use self::candidates::{Candidates, TRIES, kept_faults};
 use super::options::{RunArgs, Spec};
 use super::signals::stop_signal;
 use super::{one, refuse};
-use crate::record::result::RunResult;
 use crate::run::progress::Progress;
 
 /// How often the smallest run is repeated, to show how reliably it fails.

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::faults::schedule::Damage;
+use gossip_testkit::schedule::Damage;
 
 /// The result of damaging a file.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use gossip_client::{Client, Options, Tls};
+use gossip_testkit::record::finding::{Exemption, NodeCheck, NodeFailure};
+use gossip_testkit::schedule::{Skew, node_name};
 use tokio::time::sleep;
 
 use self::changes::Change;
@@ -23,8 +25,6 @@ use super::{Environment, Points, Port, Process, Watchdog, Wiring};
 use crate::cluster::logs;
 use crate::cluster::machine::Machine;
 use crate::faults::power_loss::{self, Disk};
-use crate::faults::schedule::{Skew, node_name};
-use crate::record::finding::{Exemption, NodeCheck, NodeFailure};
 
 /// How long a node may take to start serving.
 const START_TIMEOUT: Duration = Duration::from_secs(20);

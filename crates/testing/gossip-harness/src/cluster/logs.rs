@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-
-use crate::record::finding::Exemption;
+use gossip_testkit::record::finding::Exemption;
 
 /// The number of errors that are kept for each log. Reports group them by kind. The others are only counted.
 const KEPT: usize = 500;

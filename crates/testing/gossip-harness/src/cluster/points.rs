@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_testkit::schedule::Point;
 use tokio::time::{Instant, sleep};
-
-use crate::faults::schedule::Point;
 
 /// How long a fault waits for an exchange to reach the armed point.
 const TIMEOUT: Duration = Duration::from_secs(4);

@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn any_text_is_refused_or_gives_flags_that_repeat_it() {
         let pieces = ["GOSSIP_THREADS=", "--threads", "2", "=", "\\", "'", "\"", " ", "#", "\n", "\r", "é"];
-        let mut rng = crate::rng::Stream::new(1, "settings");
+        let mut rng = gossip_testkit::rng::Stream::new(1, "settings");
         for _ in 0..1_000 {
             let text: String = (0..rng.below(7)).map(|_| *rng.pick(&pieces)).collect();
             for settings in [read(text.as_bytes(), ""), read(b"", &text)].into_iter().flatten() {

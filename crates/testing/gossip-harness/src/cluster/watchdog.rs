@@ -15,8 +15,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
-
-use crate::rng::fresh_seed;
+use gossip_testkit::rng::fresh_seed;
 
 const MARK: &str = "GOSSIP_VERIFY_WATCHDOG";
 

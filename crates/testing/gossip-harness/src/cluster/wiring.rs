@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_testkit::schedule::LinkFault;
 
 use crate::faults::proxy::{Link, LinkState, Rule};
-use crate::faults::schedule::LinkFault;
 
 /// A proxy for each directed pair of nodes: `(from, to)` carries the connections that `from` opens.
 #[derive(Debug, Default)]

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use gossip_check::faults::{Effect, Fault};
 use gossip_check::history::Value;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 
 use crate::exit::refuse;
-use crate::faults::schedule::Nemesis;
-use crate::load::workload::Kind;
 
 /// The nemeses, the faults that a schedule can contain, and the workloads.
 pub(crate) fn catalog() -> Value {

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Subcommand;
 use gossip_check::history::Value;
+use gossip_testkit::schedule::Damage;
 
 use crate::cluster::damage::{Damaged, damage};
 use crate::faults::power_loss::Disk;
-use crate::faults::schedule::Damage;
 
 /// The disk subcommands.
 #[derive(Debug, Subcommand)]

@@ -16,13 +16,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use gossip_client::Error;
+use gossip_testkit::record::finding::{Finding, LoadCheck};
+use gossip_testkit::record::recorder::Recorder;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::cluster::{Environment, Process, Watchdog};
 use crate::faults::power_loss::Disk;
-use crate::record::finding::{Finding, LoadCheck};
-use crate::record::recorder::Recorder;
 
 /// Starts a workload's script in a way that the seed chooses.
 const LAUNCHER: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-command");

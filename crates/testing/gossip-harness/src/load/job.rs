@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use gossip_check::history::Value;
+use gossip_testkit::record::finding::Finding;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -17,14 +18,8 @@ use self::list::List;
 use self::power::PowerLosses;
 use self::processes::Processes;
 use crate::load::gossipctl::{Script, Settings, failure};
-use crate::record::finding::Finding;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Whether a planted bug belongs to `gossipctl`.
-pub fn is_job_bug(mutant: &str) -> bool {
-    mutant.starts_with("job-")
-}
 
 /// Runs jobs until `load_ended` becomes true, finishes the last one, and records all outcomes.
 /// Returns the panics of `gossipctl`.

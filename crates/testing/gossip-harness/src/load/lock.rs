@@ -7,14 +7,12 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use anyhow::{Context, Result};
 use futures::future::join_all;
 use gossip_check::history::Value;
+use gossip_testkit::mutants::IGNORES_FENCE;
+use gossip_testkit::record::finding::Finding;
+use gossip_testkit::rng::Stream;
 use tokio::sync::watch;
 
 use crate::load::gossipctl::{self, Script, Settings, failure};
-use crate::record::finding::Finding;
-use crate::rng::Stream;
-
-/// The planted bug in which the set's storage accepts any fence. It needs no special build.
-pub const IGNORES_FENCE: &str = "lock-ignores-fence";
 
 const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-holder");
 

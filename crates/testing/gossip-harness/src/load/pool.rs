@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use gossip_check::history::Value;
+use gossip_testkit::record::finding::{Finding, LoadAllowance, LoadCheck};
+use gossip_testkit::rng::Stream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::load::gossipctl::{Script, Settings, Supervised, failure};
-use crate::record::finding::{Finding, LoadAllowance, LoadCheck};
-use crate::rng::Stream;
 
 const SCRIPT: &str = include_str!("../../../../../jepsen/gossip-rs/resources/gossip-owner");
 

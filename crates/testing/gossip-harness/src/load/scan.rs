@@ -17,6 +17,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use gossip_check::history::Value;
 use gossip_client::{Client, Error, Options, Tls};
+use gossip_testkit::record::finding::Finding;
+use gossip_testkit::record::recorder::Recorder;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -26,8 +28,6 @@ use self::workers::{LEASE, Workers};
 use crate::cluster::{Environment, Watchdog};
 use crate::faults::power_loss::{self, Disk};
 use crate::faults::proxy::Link;
-use crate::record::finding::Finding;
-use crate::record::recorder::Recorder;
 
 /// Each scanner's read rate in MB/s.
 /// At this rate a scan takes several lease durations on any machine, and uses little CPU.
@@ -36,11 +36,6 @@ const RATE: &str = "0.5";
 const TICK: Duration = Duration::from_millis(50);
 /// The number of ticks between two changes to the source.
 const CHANGE: u32 = 6;
-
-/// Whether a planted bug is in the scanner rather than the nodes.
-pub fn is_of_scanner(mutant: &str) -> bool {
-    mutant.starts_with("scan-")
-}
 
 /// The scanner in the same folder as a node's binary.
 pub fn binary(worker: &Path) -> PathBuf {

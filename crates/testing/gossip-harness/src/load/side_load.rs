@@ -19,17 +19,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec, Tls};
+use gossip_testkit::calls::NodeAddress;
+use gossip_testkit::record::coverage::Coverage;
+use gossip_testkit::record::events::Events;
+use gossip_testkit::record::finding::{Finding, LoadCheck};
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::rng::Stream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::guards::Guards;
 use crate::faults::proxy::Link;
-use crate::load::workload::NodeAddress;
-use crate::record::coverage::Coverage;
-use crate::record::events::Events;
-use crate::record::finding::{Finding, LoadCheck};
-use crate::record::recorder::Recorder;
-use crate::rng::Stream;
 
 /// The state shared by all parts of the side load.
 #[derive(Clone, Debug)]

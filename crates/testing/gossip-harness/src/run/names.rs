@@ -1,7 +1,7 @@
 //! Parses the names of workloads and nemeses.
 
-use crate::faults::schedule::Nemesis;
-use crate::load::workload::Kind;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 
 /// The workload with this name.
 ///

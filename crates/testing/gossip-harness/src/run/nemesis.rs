@@ -9,15 +9,15 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use gossip_check::faults::{Effect, Fault, HEAL, starts};
 use gossip_check::history::Value;
+use gossip_testkit::calls::Duplicates;
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::schedule::{Action, FaultTarget, Schedule, Skew, SlowNodes, node_name};
 use tokio::time::{Instant, sleep_until};
 
 use self::links::OnLinks;
 use self::transfers::Transfers;
 use crate::cluster::Cluster;
-use crate::faults::schedule::{Action, FaultTarget, Schedule, Skew, SlowNodes, node_name};
 use crate::load::gate::PauseBarrier;
-use crate::load::workload::Duplicates;
-use crate::record::recorder::Recorder;
 use crate::run::verdict::Steps;
 
 /// How long a step waits for the cluster while no other fault is active.

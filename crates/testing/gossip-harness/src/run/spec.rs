@@ -1,15 +1,18 @@
 //! The validated options of one run.
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::cluster::{Settings, Tuning};
+use gossip_testkit::mutants;
+use gossip_testkit::schedule::{Action, Nemesis, Planner, Schedule, Shape};
+use gossip_testkit::shell::quoted;
+use gossip_testkit::tuning::Tuning;
+use gossip_testkit::workload::Kind;
+
+use crate::cluster::Settings;
 use crate::faults::power_loss;
-use crate::faults::schedule::{Action, Nemesis, Planner, Schedule, Shape};
-use crate::load::workload::Kind;
-use crate::load::{gossipctl, job, lock, scan};
+use crate::load::{gossipctl, scan};
 
 /// A stored schedule that a run repeats.
 #[derive(Clone, Debug, PartialEq)]
@@ -154,7 +157,7 @@ impl Spec {
         if let Some(row) = self.nemesis.rows().find(|row| row.needs_jepsen) {
             return Err(format!("--nemesis {}: only Jepsen has it, so it needs `lein run test`", row.name));
         }
-        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| mutants::is_of_scanner(mutant))
             && self.workload != Kind::ScanExactlyOnce
         {
             return Err(format!("--mutant {mutant}: needs --workload scan-exactly-once"));
@@ -166,7 +169,7 @@ impl Spec {
     pub fn compiled_mutant(&self) -> Option<&String> {
         self.mutant
             .as_ref()
-            .filter(|mutant| power_loss::missing_sync(mutant).is_none() && *mutant != lock::IGNORES_FENCE)
+            .filter(|mutant| power_loss::missing_sync(mutant).is_none() && *mutant != mutants::IGNORES_FENCE)
     }
 
     /// Checks that the binary supports the planted bug, if there is one.
@@ -177,8 +180,8 @@ impl Spec {
         let Some(mutant) = self.compiled_mutant() else { return Ok(()) };
         let binary = self.binary()?;
         let (binary, command) = match mutant {
-            _ if scan::is_of_scanner(mutant) => (scan::binary(&binary), &["work"][..]),
-            _ if job::is_job_bug(mutant) => (gossipctl::binary(&binary), &["work"][..]),
+            _ if mutants::is_of_scanner(mutant) => (scan::binary(&binary), &["work"][..]),
+            _ if mutants::is_job_bug(mutant) => (gossipctl::binary(&binary), &["work"][..]),
             _ => (binary, &[][..]),
         };
         let answer = ask("--worker", &binary, &[command, &["--mutant", mutant, "--help"]].concat())?;
@@ -236,13 +239,13 @@ impl Spec {
 
     fn check_workload(&self) -> Result<(), String> {
         let workload = self.workload.name();
-        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| job::is_job_bug(mutant))
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| mutants::is_job_bug(mutant))
             && self.workload != Kind::JobWithFailures
         {
             return Err(format!("--mutant {mutant}: needs --workload job-with-failures"));
         }
-        if self.mutant.as_deref() == Some(lock::IGNORES_FENCE) && self.workload != Kind::Lock {
-            return Err(format!("--mutant {}: needs --workload lock", lock::IGNORES_FENCE));
+        if self.mutant.as_deref() == Some(mutants::IGNORES_FENCE) && self.workload != Kind::Lock {
+            return Err(format!("--mutant {}: needs --workload lock", mutants::IGNORES_FENCE));
         }
         if self.old_bin.is_some() && matches!(self.workload, Kind::Lock | Kind::Rebalance) {
             return Err(format!(
@@ -506,12 +509,4 @@ impl Spec {
 fn ask(option: &str, binary: &Path, arguments: &[&str]) -> Result<Output, String> {
     let answer = Command::new(binary).args(arguments).stdin(Stdio::null()).output();
     answer.map_err(|error| format!("{option} {}: {error}: build it, or pass its path", binary.display()))
-}
-
-/// Quotes a path for a shell, so that it is one word and is not mistaken for an option.
-pub fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let text = if text.starts_with('-') { format!("./{text}") } else { text.into_owned() };
-    // Quoting fails only for a NUL byte, which no path contains.
-    shlex::try_quote(&text).map_or_else(|_| text.clone(), Cow::into_owned)
 }

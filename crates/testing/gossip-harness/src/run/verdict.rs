@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-pub use gossip_check::allowances::{GOSSIP_ROUND_NS, gossip_rounds};
+use gossip_check::allowances::{GOSSIP_ROUND_NS, gossip_rounds};
 use gossip_check::bounds::Excuse;
 use gossip_check::faults::{Fault, HEAL, LARGE_WRITE};
 use gossip_check::guarantees::Invariant;
 use gossip_check::history::{Op, Recording};
 use gossip_check::judge::{Checker, Diagnostics, Options, RequiredEvent, Starvation, Verdict, judge_recording};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
+use gossip_testkit::record::{coverage, events};
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::schedule::Nemesis;
-use crate::load::workload::Kind;
-use crate::record::{coverage, events};
 use crate::run::node_load::NodeLoad;
 use crate::run::starvation::{self, Period};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use gossip_check::judge::Validity;
-use gossip_harness::result::{self, RunResult};
+use gossip_testkit::record::result::{self, RunResult};
 
 use super::{Outcome, PROJECT, Runner};
 use crate::{process, rows};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use gossip_harness::schedule::Planner;
+use gossip_testkit::schedule::Planner;
 
 use super::cluster;
 use super::record::Record;

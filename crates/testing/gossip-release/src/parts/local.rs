@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use gossip_check::judge::Validity;
-use gossip_harness::result::RunResult;
-use gossip_harness::schedule::Planner;
+use gossip_testkit::record::result::RunResult;
+use gossip_testkit::schedule::Planner;
 use serde::Deserialize;
 
 use super::cluster;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use gossip_check::judge::Validity;
-use gossip_harness::coverage;
+use gossip_testkit::record::coverage;
 
 use super::guarantees;
 use crate::counts;

@@ -3,9 +3,9 @@
 //! The requirements do not depend on the master seed, so the results of several seeds can be merged.
 
 use anyhow::Result;
-use gossip_harness::coverage;
-use gossip_harness::events::Event;
-use gossip_harness::mutants::{self, Planted};
+use gossip_testkit::mutants::{self, Planted};
+use gossip_testkit::record::coverage;
+use gossip_testkit::record::events::Event;
 
 use super::guarantees;
 use crate::environment::{self, Facts};

@@ -2,8 +2,8 @@
 
 use gossip_check::guarantees::{Class, Property};
 use gossip_check::judge::Validity;
-use gossip_harness::mutants::{self, Planted};
-use gossip_harness::schedule::Nemesis;
+use gossip_testkit::mutants::{self, Planted};
+use gossip_testkit::schedule::Nemesis;
 
 use crate::counts;
 use crate::rows::{self, Row, Verdict};

@@ -1,7 +1,7 @@
 //! What a sign-off did not test, whether or not it is valid.
 
 use anyhow::Result;
-use gossip_harness::coverage;
+use gossip_testkit::record::coverage;
 
 use crate::plan;
 use crate::rows::{Row, Verdict};

@@ -1,7 +1,7 @@
 //! Tests of the comparison with an earlier night.
 
 use gossip_check::judge::Validity;
-use gossip_harness::result::RunResult;
+use gossip_testkit::record::result::RunResult;
 
 use crate::checkout::assert_line;
 use crate::jepsen_stub::{answer, checkout, pass, prepare, result, violation};

@@ -1,9 +1,9 @@
 //! Tests of the nightly parts `jepsen` and `jepsen-mutants`.
 
 use gossip_check::judge::Validity;
-use gossip_harness::result::RunResult;
-use gossip_harness::schedule::Nemesis;
-use gossip_harness::workload::Kind;
+use gossip_testkit::record::result::RunResult;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{
@@ -340,7 +340,7 @@ fn nightly_fails_for_a_missed_bug_and_is_unknown_without_a_build() {
 #[test]
 fn the_bug_of_a_property_must_fail_its_row_in_the_default_run_within_three_seeds() {
     let checkout = crate::jepsen_stub::checkout();
-    let bugs = gossip_harness::mutants::OF_PROPERTIES;
+    let bugs = gossip_testkit::mutants::OF_PROPERTIES;
     let run = |name| format!("lease-exclusivity.pause-random-node.{name}");
     for bug in bugs {
         prepare(&checkout, &run(bug.name), &[crate::jepsen_stub::caught(bug)]);

@@ -1,8 +1,8 @@
 //! Tests of how the Jepsen parts use several clusters, each with one JVM.
 
 use gossip_check::judge::Validity;
-use gossip_harness::mutants;
-use gossip_harness::result::RunResult;
+use gossip_testkit::mutants;
+use gossip_testkit::record::result::RunResult;
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{answer, calls, caught, checkout, pass, prepare, result, unexplained, unknown, violation};

@@ -1,8 +1,8 @@
 //! Replaces `jepsen/gossip-rs/bin/run`, which needs containers. It returns prepared result files and exit codes.
 
 use gossip_check::judge::Validity;
-use gossip_harness::mutants::Planted;
-use gossip_harness::result::RunResult;
+use gossip_testkit::mutants::Planted;
+use gossip_testkit::record::result::RunResult;
 
 use crate::checkout::Checkout;
 

@@ -1,6 +1,6 @@
 //! `make verify`, `test-all`, `mutants` and their parts, with the real `gossip-verify` and nodes that cannot start.
 
-use gossip_harness::result::RunResult;
+use gossip_testkit::record::result::RunResult;
 
 use crate::checkout::{Checkout, assert_line, program};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use gossip_harness::mutants;
-use gossip_harness::workload::Kind;
+use gossip_testkit::mutants;
+use gossip_testkit::workload::Kind;
 
 use crate::checkout::assert_line;
 use crate::jepsen_stub::{calls, caught, checkout, prepare, violation};

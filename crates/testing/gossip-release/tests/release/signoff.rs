@@ -2,9 +2,10 @@
 
 use gossip_check::guarantees::Property;
 use gossip_check::judge::Validity;
-use gossip_harness::events::Event;
-use gossip_harness::result::RunResult;
-use gossip_harness::{coverage, mutants};
+use gossip_testkit::mutants;
+use gossip_testkit::record::coverage;
+use gossip_testkit::record::events::Event;
+use gossip_testkit::record::result::RunResult;
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{self, answer, calls, pass, prepare, result, unknown, violation};

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use gossip_client::{Client, Consistency, LeaseRef};
-use gossip_harness::contract;
-use gossip_harness::schedule::node_name;
+use gossip_testkit::contract;
+use gossip_testkit::schedule::node_name;
 use tokio::task::spawn_local;
 
 use super::{Cluster, ONE_NODE, Rows, Setup, after, pause};

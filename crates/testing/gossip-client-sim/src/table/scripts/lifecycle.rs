@@ -1,7 +1,7 @@
 //! The rows of the operator's steps in the life of a cluster.
 
 use anyhow::Result;
-use gossip_harness::schedule::Action;
+use gossip_testkit::schedule::Action;
 
 use super::clients::isolate;
 use super::{Cluster, ONE_NODE, Rows, Setup, THREE_NODES, after, follower, pause};

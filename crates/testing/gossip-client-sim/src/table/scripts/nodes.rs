@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use anyhow::Result;
-use gossip_harness::schedule::ClientFault;
+use gossip_testkit::schedule::ClientFault;
 
 use super::{Cluster, ONE_NODE, Rows, Setup, THREE_NODES, after, follower, pause};
 use crate::nemesis::{links, terminate};

@@ -2,10 +2,10 @@
 
 use gossip_check::judge::{Checker, Validity};
 use gossip_client::{Client, Error, OpId, Reason};
+use gossip_testkit::record::result::Check;
 use strum::VariantArray;
 
 use super::Cluster;
-use crate::record::result::Check;
 
 /// The service remembers 64 changes. Those without a response are not in the harness's list.
 const REPEATED: usize = 16;

@@ -5,14 +5,14 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use gossip_testkit::record::finding::{Exemption, NodeCheck, NodeFailure};
+use gossip_testkit::schedule::Damage;
 use tokio::process::Command;
 
 use super::{Cluster, Membership, STOP_TIMEOUT};
 use crate::cluster::damage::{self, Damaged};
 use crate::cluster::logs;
 use crate::faults::power_loss::Disk;
-use crate::faults::schedule::Damage;
-use crate::record::finding::{Exemption, NodeCheck, NodeFailure};
 
 /// How long a node with a damaged disk may take to exit or to start serving.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,7 +1,8 @@
 //! Transfers the leadership, and checks the response.
 
+use gossip_testkit::record::finding::{NodeCheck, NodeFailure};
+
 use super::Cluster;
-use crate::record::finding::{NodeCheck, NodeFailure};
 
 impl Cluster {
     /// Asks the leader to hand over to the next node. Returns `None` if a call fails, as it may under faults.

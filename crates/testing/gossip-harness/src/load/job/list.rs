@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::rng::Stream;
+use gossip_testkit::rng::Stream;
 
 const ITEMS: u64 = 200;
 

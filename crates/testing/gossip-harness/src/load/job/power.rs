@@ -6,11 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use gossip_check::history::Value;
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::rng::Stream;
 
 use super::list::List;
 use crate::faults::power_loss::Disk;
-use crate::record::recorder::Recorder;
-use crate::rng::Stream;
 
 /// The power losses of one job. They depend on its progress, so that the machine's speed does not matter.
 #[derive(Debug)]

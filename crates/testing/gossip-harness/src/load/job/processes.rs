@@ -1,11 +1,11 @@
 //! The `gossipctl` processes of one job: its workers, and a `wait` that reports its end.
 
 use anyhow::Result;
+use gossip_testkit::mutants::is_job_bug;
+use gossip_testkit::record::finding::Finding;
 
-use super::is_job_bug;
 use crate::faults::power_loss::missing_sync;
 use crate::load::gossipctl::{Script, Settings, Supervised};
-use crate::record::finding::Finding;
 
 pub(super) const SCRIPT: &str = include_str!("../../../../../../jepsen/gossip-rs/resources/gossip-job");
 

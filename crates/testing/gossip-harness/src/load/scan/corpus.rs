@@ -6,9 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use gossip_check::history::{Map, Value};
+use gossip_testkit::rng::Stream;
 
 use super::repositories;
-use crate::rng::Stream;
 
 /// The only rule. It matches nothing but the planted secrets.
 pub(super) const RULES: &str = "[[rules]]\nid = \"token\"\nregex = '''tok_[0-9a-z]{16}'''\nkeywords = [\"tok_\"]\n";

@@ -9,8 +9,9 @@ use std::io::{self, Seek, Write};
 use std::path::Path;
 use std::process::Command;
 
+use gossip_testkit::rng::Stream;
+
 use super::corpus::{Change, Corpus, content, tokens};
-use crate::rng::Stream;
 
 const REPOSITORIES: usize = 10;
 const COMMITS: usize = 40;

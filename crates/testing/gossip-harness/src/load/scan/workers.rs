@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use gossip_check::history::Value;
+use gossip_testkit::record::finding::{Finding, LoadCheck};
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::rng::Stream;
+use gossip_testkit::schedule::node_name;
 
 use crate::cluster::{Environment, Process, Watchdog};
 use crate::faults::power_loss::Disk;
 use crate::faults::proxy::{Link, LinkState, Rule};
-use crate::faults::schedule::node_name;
-use crate::record::finding::{Finding, LoadCheck};
-use crate::record::recorder::Recorder;
-use crate::rng::Stream;
 
 /// The lease duration of a shard.
 pub(super) const LEASE: Duration = Duration::from_secs(2);

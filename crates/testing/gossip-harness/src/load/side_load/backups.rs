@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use gossip_client::{Client, Consistency, Error, with_place};
 use gossip_common::backup::Check;
+use gossip_testkit::record::events::Event;
+use gossip_testkit::record::finding::LoadCheck;
 use tokio::time::sleep;
 
 use super::{Context, Violations, release_nothing};
-use crate::record::events::Event;
-use crate::record::finding::LoadCheck;
 
 /// The time between backups, which is shorter than most faults.
 const INTERVAL: Duration = Duration::from_secs(1);

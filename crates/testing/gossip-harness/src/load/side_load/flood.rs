@@ -17,12 +17,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use gossip_check::judge::Diagnostics;
 use gossip_client::{Amounts, Client, Consistency, Cursor, Error, OpId, Options, Reason, ShardSpec, Tls};
+use gossip_testkit::record::finding::LoadCheck;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{RETRY_DELAY, Violations, join_all, until_load_ends};
-use crate::record::finding::LoadCheck;
 
 /// The flooding tenant.
 pub const TENANT: &str = "flood";

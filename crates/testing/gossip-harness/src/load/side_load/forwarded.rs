@@ -13,6 +13,8 @@ use gossip_client::{Client, Consistency, Reason};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1::CreateRunRequest;
 use gossip_proto::v1::run_service_client::RunServiceClient;
+use gossip_testkit::calls::NodeAddress;
+use gossip_testkit::record::finding::LoadCheck;
 use gossip_tls::{Credentials, Dialer, Files};
 use tokio::time::{sleep, timeout};
 use tonic::Request;
@@ -20,8 +22,6 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Endpoint;
 
 use super::{Context, RETRY_DELAY, Violations};
-use crate::load::workload::NodeAddress;
-use crate::record::finding::LoadCheck;
 
 pub(super) const TENANT: &str = "forwarded";
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -9,11 +9,11 @@ use anyhow::Result;
 use gossip_check::faults::LARGE_WRITE;
 use gossip_check::history::Value;
 use gossip_client::{Client, Options, Reason, ShardSpec};
+use gossip_testkit::record::finding::{Finding, LoadCheck};
+use gossip_testkit::record::recorder::{Call, FirstProcess};
 use tokio::time::sleep;
 
 use super::{Context, RETRY_DELAY, Violations};
-use crate::record::finding::{Finding, LoadCheck};
-use crate::record::recorder::{Call, FirstProcess};
 
 /// The limit for the metadata of one shard.
 pub(super) const SHARD_BYTES: u64 = 16 << 10;

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use gossip_client::Reason;
+use gossip_testkit::record::events::Event;
+use gossip_testkit::record::finding::{Finding, LoadCheck};
 use tokio::time::{Instant, sleep};
 
 use super::{Context, Violations, release_nothing};
-use crate::record::events::Event;
-use crate::record::finding::{Finding, LoadCheck};
 
 /// The time between requests, short enough to keep the client's pipeline open.
 const INTERVAL: Duration = Duration::from_millis(100);

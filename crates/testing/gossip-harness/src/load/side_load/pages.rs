@@ -1,10 +1,10 @@
 //! Lists a run whose shards exceed the byte limit of a page, but not its row limit. No workload has such a run.
 
 use gossip_client::{Client, Consistency, Error, ShardSpec};
+use gossip_testkit::record::finding::LoadCheck;
 
 use super::Violations;
 use super::large_writes::{SHARD_BYTES, shard};
-use crate::record::finding::LoadCheck;
 
 const RUN: &str = "paged";
 const PAGE_BYTES: u64 = 1 << 20;

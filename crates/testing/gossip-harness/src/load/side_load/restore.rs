@@ -10,10 +10,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use gossip_client::Consistency::Linearizable;
 use gossip_client::{Client, Cursor, Grant, RunInfo, ShardInfo, ShardSpec, with_place};
+use gossip_testkit::record::finding::{Finding, LoadCheck};
 
 use super::{backups, ensure_run};
 use crate::cluster::Cluster;
-use crate::record::finding::{Finding, LoadCheck};
 
 /// The folder for the backup and the restored nodes' logs, inside a run's folder.
 pub const FOLDER: &str = "restored";
@@ -135,7 +135,7 @@ async fn contents(client: &Client) -> Result<Contents> {
     for tenant in all_pages!(|after| client.list_tenants(after, 0, Linearizable)) {
         let tenant = tenant.tenant;
         // These have runs, items and locks that are deleted as the lease clock advances.
-        if tenant.starts_with(crate::load::contract::TENANTS) {
+        if tenant.starts_with(gossip_testkit::contract::TENANTS) {
             continue;
         }
         let client = client.for_tenant(&tenant);

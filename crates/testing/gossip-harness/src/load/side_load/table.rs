@@ -4,14 +4,14 @@ use futures::FutureExt;
 use gossip_check::history::Value;
 use gossip_check::table::Table;
 use gossip_client::{Lost, ShardStatus};
+use gossip_testkit::calls::Watcher;
+use gossip_testkit::record::finding::LoadAllowance;
 use gossip_tls::Dialer;
 use strum::VariantArray;
 
 use super::*;
 use crate::cluster::{Cluster, fixtures};
-use crate::load::workload::Watcher;
 use crate::load::{gossipctl, pool, scan};
-use crate::record::finding::LoadAllowance;
 
 /// Replaces `gossip-worker restore --data FOLDER` by a copy of the original node's data.
 const RESTORES_BY_COPY: &str = r#"

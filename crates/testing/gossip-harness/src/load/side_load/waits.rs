@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::Result;
 use gossip_check::history::Value;
 use gossip_client::{Client, Consistency, Error, Grant, Options, Reason, ShardSpec};
+use gossip_testkit::record::finding::{Finding, LoadCheck};
+use gossip_testkit::record::recorder::{FirstProcess, Recorder};
+use gossip_testkit::rng::Stream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::faults::proxy::Link;
-use crate::record::finding::{Finding, LoadCheck};
-use crate::record::recorder::{FirstProcess, Recorder};
-use crate::rng::Stream;
 
 const TENANT: &str = "waits";
 const SHARD: &str = "only";

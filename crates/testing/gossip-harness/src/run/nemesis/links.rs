@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use gossip_check::history::Value;
+use gossip_testkit::schedule::{Action, ClientFault, LinkFault, PartitionShape, node_name};
 
 use super::{Nemesis, edn, names};
 use crate::cluster::Cluster;
 use crate::faults::proxy::{LinkState, Rule};
-use crate::faults::schedule::{Action, ClientFault, LinkFault, PartitionShape, node_name};
 
 /// An active link fault, and the value of its links' effect counter when it began.
 #[derive(Clone, Debug)]

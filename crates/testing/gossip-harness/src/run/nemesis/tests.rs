@@ -1,5 +1,6 @@
+use gossip_testkit::schedule::Damage;
+
 use super::*;
-use crate::faults::schedule::Damage;
 
 #[test]
 fn a_step_that_fails_halfway_names_the_nodes_that_it_hit() {

@@ -1,12 +1,12 @@
 //! Transfers the leadership while the nodes' clocks are skewed, so that leases pass from one clock to another.
 
 use gossip_check::faults::Fault;
+use gossip_testkit::record::coverage::{Coverage, TRANSFER};
+use gossip_testkit::record::finding::NodeFailure;
 use tokio::time::timeout;
 
 use super::{Nemesis, STEP_TIMEOUT_UNDER_FAULTS, edn};
 use crate::cluster::Cluster;
-use crate::record::coverage::{Coverage, TRANSFER};
-use crate::record::finding::NodeFailure;
 
 #[derive(Debug)]
 pub(super) struct Transfers {

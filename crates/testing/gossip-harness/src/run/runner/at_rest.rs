@@ -3,11 +3,11 @@
 use anyhow::Result;
 use futures::future::try_join_all;
 use gossip_check::judge::{Checker, Validity};
+use gossip_testkit::quiet::{self, Samples};
+use gossip_testkit::record::result::Check;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Node};
-use crate::record::result::Check;
-use crate::run::quiet::{self, Samples};
 
 /// Samples the nodes until they meet the rules. Up to `clients` idle clients may still be connected.
 pub(super) async fn check(cluster: &Cluster, clients: usize) -> Checker {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use gossip_check::judge::{Checker, Validity};
 use gossip_client::{Agreement, Client, Comparison, Error, Options};
+use gossip_testkit::record::result::Check;
 
 use crate::cluster::Cluster;
-use crate::record::result::Check;
 
 /// How long the comparison is repeated while it has no verdict.
 const TIME_LIMIT: Duration = Duration::from_secs(30);

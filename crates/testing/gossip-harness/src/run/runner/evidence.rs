@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use gossip_check::judge::{RequiredEvent, has_events};
+use gossip_testkit::record::recorder::Recorder;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
-
-use crate::record::recorder::Recorder;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -30,11 +29,11 @@ pub(super) async fn wait_for(recorder: &Recorder, wanted: &[RequiredEvent], limi
 #[cfg(test)]
 mod tests {
     use gossip_check::history::Value;
+    use gossip_testkit::schedule::Nemesis;
+    use gossip_testkit::workload::Kind;
     use tokio::time::timeout;
 
     use super::*;
-    use crate::faults::schedule::Nemesis;
-    use crate::load::workload::Kind;
     use crate::run::verdict::of_load;
 
     #[tokio::test(flavor = "multi_thread")]

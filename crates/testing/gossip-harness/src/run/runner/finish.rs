@@ -5,9 +5,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use gossip_client::{Consistency, RunStatus, ShardStatus};
+use gossip_testkit::calls::{Caller, NodeAddress};
 use tokio::time::{Instant, sleep};
 
-use crate::load::workload::{Caller, NodeAddress, Rotation};
+use crate::load::workers::Rotation;
 
 /// The liveness phase and the final reads.
 pub(super) struct FinalPhase<'a> {

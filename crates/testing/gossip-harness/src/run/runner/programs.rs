@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_testkit::record::events::{Event, Events};
+use gossip_testkit::record::finding::Finding;
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::schedule::Nemesis;
+use gossip_testkit::workload::Kind;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -12,13 +17,8 @@ use super::FINISHERS;
 use crate::cluster::{Cluster, Watchdog};
 use crate::faults::hosts::Hosts;
 use crate::faults::power_loss::Disk;
-use crate::faults::schedule::Nemesis;
 use crate::load::gossipctl::{self, Settings};
-use crate::load::workload::Kind;
 use crate::load::{job, lock, pool};
-use crate::record::events::{Event, Events};
-use crate::record::finding::Finding;
-use crate::record::recorder::Recorder;
 use crate::run::spec::Spec;
 
 /// The background task. Dropping it kills the processes.

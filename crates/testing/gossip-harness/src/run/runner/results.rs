@@ -9,15 +9,15 @@ use gossip_check::guarantees::Invariant;
 use gossip_check::history::{self, Recording};
 use gossip_check::judge::{Diagnostics, Validity};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
+use gossip_testkit::record::history_file::HistoryFile;
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::record::result::{self, RunResult};
+use gossip_testkit::record::store::Folder;
+use gossip_testkit::schedule::{Planner, node_name};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Run};
 use crate::cluster::{Settings, logs};
-use crate::faults::schedule::{Planner, node_name};
-use crate::record::history_file::HistoryFile;
-use crate::record::recorder::Recorder;
-use crate::record::result::{self, RunResult};
-use crate::record::store::Folder;
 use crate::run::names;
 use crate::run::spec::Spec;
 use crate::run::starvation::unix_ms;
@@ -319,11 +319,11 @@ fn info(run: &Run, folder: &Folder, seconds: f64) -> RunInfo {
 #[cfg(test)]
 pub(super) mod tests {
     use gossip_check::judge::Checker;
+    use gossip_testkit::record::finding::{Finding, LoadCheck};
+    use gossip_testkit::schedule::Nemesis;
+    use gossip_testkit::workload::Kind;
 
     use super::*;
-    use crate::faults::schedule::Nemesis;
-    use crate::load::workload::Kind;
-    use crate::record::finding::{Finding, LoadCheck};
 
     pub(crate) fn run(store: &std::path::Path) -> Run {
         Run::new(Spec {

@@ -7,8 +7,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_check::allowances::GOSSIP_ROUND_NS;
 use gossip_check::judge::{Checker, Diagnostics, Validity};
 use gossip_client::Client;
+use gossip_testkit::calls::{Caller, Duplicates, NodeAddress, Watcher};
+use gossip_testkit::contract::{self, Contract};
+use gossip_testkit::record::coverage::Coverage;
+use gossip_testkit::record::events::{Event, Events};
+use gossip_testkit::record::finding::{Finding, NodeCheck, NodeFailure};
+use gossip_testkit::record::recorder::Recorder;
+use gossip_testkit::schedule::{Action, Schedule};
+use gossip_testkit::workload::Kind;
+use gossip_testkit::{mutants, quiet};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -16,22 +26,15 @@ use tokio::time::Instant;
 use super::programs::Programs;
 use super::{FINISHERS, Run, Shared, add_node_failures, at_rest, digest, evidence, finish};
 use crate::cluster::{Cluster, Node, NodeEnded, NotServing};
-use crate::faults::schedule::{Action, Schedule};
-use crate::load::contract::{self, Contract};
 use crate::load::gate::PauseBarrier;
 use crate::load::rate_limiter::RateLimiter;
 use crate::load::scan::{self, Scanning};
 use crate::load::side_load::flood::Flood;
 use crate::load::side_load::{self, SideLoad, restore};
-use crate::load::workload::{Caller, Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
-use crate::record::coverage::Coverage;
-use crate::record::events::{Event, Events};
-use crate::record::finding::{Finding, NodeCheck, NodeFailure};
-use crate::record::recorder::Recorder;
+use crate::load::workers::{Rotation, register};
 use crate::run::nemesis::Nemesis;
 use crate::run::progress::Progress;
-use crate::run::quiet;
-use crate::run::verdict::{GOSSIP_ROUND_NS, Steps, of_load};
+use crate::run::verdict::{Steps, of_load};
 
 /// The time limit for recovery after the faults end.
 const LIVENESS: Duration = Duration::from_secs(60);
@@ -403,7 +406,7 @@ impl<'a> Stage<'a> {
         let are_links_free = !self.run.schedule.has(|action| matches!(action, Action::StartClientFault(..)));
         let setting = scan::ScanSettings {
             binary: scan::binary(&spec.binary().map_err(anyhow::Error::msg)?),
-            mutant: spec.mutant.clone().filter(|mutant| scan::is_of_scanner(mutant)),
+            mutant: spec.mutant.clone().filter(|mutant| mutants::is_of_scanner(mutant)),
             endpoints: shared.nodes.iter().map(|node| node.address.clone()).collect(),
             tls: self.cluster.tls.clone(),
             environment: self.cluster.environment(),

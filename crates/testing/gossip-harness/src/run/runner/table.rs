@@ -9,15 +9,15 @@ use gossip_check::judge::Checker;
 use gossip_check::table::Table;
 use gossip_client::{Agreement, Consistency, ShardSpec};
 use gossip_programs::{Port, TEST_TIMEOUT, until};
+use gossip_testkit::contract::{self, Contract};
+use gossip_testkit::record::coverage::Coverage;
+use gossip_testkit::record::result::Check;
 use nix::sys::signal::Signal;
 use strum::VariantArray;
 use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::cluster::fixtures;
-use crate::load::contract::{self, Contract};
-use crate::record::coverage::Coverage;
-use crate::record::result::Check;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(300);

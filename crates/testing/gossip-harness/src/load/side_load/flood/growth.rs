@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use gossip_client::{Amounts, Consistency, Cursor, Reason};
+use gossip_testkit::record::finding::{Finding, LoadAllowance, LoadCheck};
 use tokio::time::sleep;
 
 use super::{GROWING_TENANT, HELD, HELD_SHARDS, LEASE, QUOTA, RETRY_DELAY, Tenant, shards};
-use crate::record::finding::{Finding, LoadAllowance, LoadCheck};
 
 /// The first cluster level at which tenants have ceilings.
 const LEVEL: u32 = 4;

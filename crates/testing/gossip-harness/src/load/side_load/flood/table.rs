@@ -1,11 +1,11 @@
 //! The rows for the flood. They change a real tenant, so that the node responds as a faulty one would.
 
 use gossip_check::table::Table;
+use gossip_testkit::record::finding::LoadAllowance;
 
 use super::growth::{check_large_cursor, check_size};
 use super::*;
 use crate::load::side_load::table::{add, failed};
-use crate::record::finding::LoadAllowance;
 
 pub(in crate::load::side_load) async fn rows(table: &mut Table, client: &Client) {
     let violations = Violations::default();

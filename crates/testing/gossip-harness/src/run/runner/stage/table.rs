@@ -5,15 +5,15 @@
 use std::time::SystemTime;
 
 use gossip_check::table::Table;
+use gossip_testkit::record::finding::Exemption;
+use gossip_testkit::record::store::Folder;
+use gossip_testkit::schedule::Damage;
 use nix::sys::signal::Signal;
 use strum::VariantArray;
 
 use super::*;
 use crate::cluster::fixtures;
 use crate::cluster::machine::Machine;
-use crate::faults::schedule::Damage;
-use crate::record::finding::Exemption;
-use crate::record::store::Folder;
 use crate::run::runner::results;
 use crate::run::spec::Spec;
 use crate::run::starvation::Measured;

@@ -1,0 +1,17 @@
+//! What the test tiers share. It starts no node: each tier runs the service in its own way.
+//!
+//! * A seed selects a run: [`rng`], the faults of a [`schedule`], a [`workload`] and the nodes' [`tuning`].
+//! * Clients make [`calls`] and test the [`contract`], and the tier keeps a [`record`] of them.
+//! * The planted bugs, or [`mutants`], show that the tiers can fail.
+
+pub mod calls;
+pub mod contract;
+pub mod exit;
+pub mod mutants;
+pub mod quiet;
+pub mod record;
+pub mod rng;
+pub mod schedule;
+pub mod shell;
+pub mod tuning;
+pub mod workload;
