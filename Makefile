@@ -57,7 +57,7 @@ jepsen-mutants: ## Check that the Jepsen tier catches every planted bug (ARGS= n
 mutants: ## Check that the local tier catches every planted bug
 	tools/mutants $(ARGS)
 
-bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and clojure-reader as ratios, fail-over times, the simulator, the gossip's table
+bench: ## Speed beside ZooKeeper, etcd, PostgreSQL and gitleaks as ratios, fail-over times, the simulator, the gossip's table
 	$(BUILD) --bin gossip-bench --features peers
 	$(BIN)/gossip-bench $(ARGS)
 

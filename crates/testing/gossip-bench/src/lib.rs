@@ -1,7 +1,7 @@
 //! Benchmarks against comparable systems, on one machine in one run: `make bench`.
 //!
-//! The history checker is compared with Porcupine and clojure-reader, the scanner with gitleaks,
-//! and the service with ZooKeeper, etcd and PostgreSQL. Absolute figures vary between runs, so compare the ratios.
+//! The scanner is compared with gitleaks, and the service with ZooKeeper, etcd and PostgreSQL.
+//! Absolute figures vary between runs, so compare the ratios.
 
 mod cost;
 mod echo;
@@ -12,7 +12,6 @@ mod gossip;
 mod gossip_table;
 mod http;
 mod job;
-mod judge;
 mod leases;
 mod link;
 mod load;
@@ -99,7 +98,7 @@ struct Options {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "judge,scan,simulation,gossip,service,size,job,locks,pools"
+        default_value = "scan,simulation,gossip,service,size,job,locks,pools"
     )]
     only: Vec<Benchmark>,
     /// The largest cluster in the gossip benchmark
@@ -132,8 +131,6 @@ struct Options {
 /// A benchmark that `--only` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Benchmark {
-    /// Parsing and checking histories, against clojure-reader and Porcupine
-    Judge,
     /// Searching for secrets, against gitleaks, Betterleaks and Kingfisher
     Scan,
     /// Simulator seeds per second
@@ -199,9 +196,6 @@ fn measure_all(options: &Options) -> Result<ExitCode> {
         return runtime.block_on(until_signal(echo::serve(address).map_ok(|()| ExitCode::SUCCESS)));
     }
     let wanted = |benchmark| options.only.contains(&benchmark);
-    if wanted(Benchmark::Judge) {
-        judge::print()?;
-    }
     if wanted(Benchmark::Scan) {
         scan::print(options.corpus.as_deref(), options.rules.as_deref(), &options.scan)?;
     }

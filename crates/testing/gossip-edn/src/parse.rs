@@ -1,6 +1,5 @@
 //! An EDN parser. It is hand-written because a history has millions of ops,
 //! and because an error must identify the op's field.
-//! `gossip-bench --only judge` compares it with `clojure-reader`.
 //!
 //! No check reads regular expressions, ratios, big integers or vars, so they are kept as strings or symbols.
 

@@ -1,5 +1,0 @@
-module gossip-rs/porcupine
-
-go 1.27.0
-
-require github.com/anishathalye/porcupine v1.3.1
