@@ -41,7 +41,6 @@ pub mod replay;
 pub mod report;
 pub mod rules;
 pub mod search;
-pub mod synthetic;
 pub mod table;
 pub mod wgl;
 

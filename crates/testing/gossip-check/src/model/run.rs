@@ -142,7 +142,7 @@ impl Run {
     }
 
     /// The shards that have not ended, by name.
-    pub(crate) fn unfinished(&self) -> impl Iterator<Item = (&Id, &Shard)> {
+    pub fn unfinished(&self) -> impl Iterator<Item = (&Id, &Shard)> {
         let shards = self.unfinished.iter().filter_map(|name| self.shards.get_key_value(name));
         shards.filter(|(_, shard)| !shard.status.is_over())
     }

@@ -4,7 +4,8 @@ use gossip_check::guarantees::Invariant;
 use gossip_check::history::{Op, OpType, Process, Recording, Value, number};
 use gossip_check::judge::{Diagnostics, Options, Validity, Verdict, judge_recording};
 use gossip_check::report::{RunInfo, text};
-use gossip_check::synthetic::generate::ModelService;
+
+use crate::synthetic::generate::ModelService;
 
 const STEP: i64 = 500_000_000;
 

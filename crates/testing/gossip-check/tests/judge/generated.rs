@@ -5,9 +5,10 @@ use std::time::Duration;
 use gossip_check::history::{Op, OpType, Value};
 use gossip_check::judge::{Findings, Options, Validity, judge};
 use gossip_check::search::Partitions;
-use gossip_check::synthetic::generate::{self, Shape};
-use gossip_check::synthetic::{Register, RegisterInput, RegisterOutput};
 use gossip_check::wgl::{Limits, Outcome, check};
+
+use crate::synthetic::generate::{self, Shape};
+use crate::synthetic::{Register, RegisterInput, RegisterOutput};
 
 const SHAPE: Shape = Shape { seed: 0, shards: 3, clients: 4, operations: 240, lost: 20 };
 

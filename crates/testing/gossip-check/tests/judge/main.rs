@@ -8,6 +8,7 @@ mod generated;
 mod histories;
 mod model_made;
 mod released;
+mod synthetic;
 mod table;
 mod unanswered;
 mod wgl;

@@ -4,10 +4,11 @@ use gossip_check::guarantees::Invariant::{self, S1, S2, S3, S4, S5, S7, S8};
 use gossip_check::history::{Op, OpType, Process, Value, number};
 use gossip_check::judge::{Options, Validity, Verdict, judge};
 use gossip_check::model::{Answer, Cursor, Grant, Id, LeaseId, Mutation, Range, Request, Root, Write};
-use gossip_check::synthetic::generate::ModelService;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+
+use crate::synthetic::generate::ModelService;
 
 const STEPS: usize = 300;
 const LEASE_MS: u64 = 500;

@@ -3,7 +3,8 @@
 use gossip_check::history::read_str;
 use gossip_check::judge::Validity;
 use gossip_check::replay::replay;
-use gossip_check::synthetic::generate::under_partitions;
+
+use crate::synthetic::generate::under_partitions;
 
 const SHARDS: usize = 40;
 /// A log position after all unanswered calls.

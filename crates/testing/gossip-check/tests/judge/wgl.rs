@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use gossip_check::synthetic::{Register, RegisterInput as In, RegisterOutput as Out};
 use gossip_check::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+
+use crate::synthetic::{Register, RegisterInput as In, RegisterOutput as Out};
 
 type Op = Entry<In, Out>;
 

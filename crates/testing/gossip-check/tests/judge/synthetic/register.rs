@@ -1,15 +1,15 @@
 //! A register: read, write, compare and set.
 
-use crate::wgl::Model;
+use gossip_check::wgl::Model;
 
 /// A register that holds a number. It starts empty.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Register {
-    pub init: Option<i64>,
+pub(crate) struct Register {
+    pub(crate) init: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum RegisterInput {
+pub(crate) enum RegisterInput {
     Read,
     Write(i64),
     /// If the register holds the first value, replaces it with the second.
@@ -17,7 +17,7 @@ pub enum RegisterInput {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum RegisterOutput {
+pub(crate) enum RegisterOutput {
     Read(Option<i64>),
     Written,
     /// Whether the register held the expected value.

@@ -1,33 +1,33 @@
-//! Generates random histories that are linearizable by construction, to test and benchmark the search.
+//! Generates random histories that are linearizable by construction, to test the search.
 //!
 //! Clients run in random order. Each operation is invoked, takes effect on a shared state later, and completes later
 //! still, so operations overlap. Some responses are lost, before or after the effect.
 
 mod partitioned;
 
-pub use partitioned::under_partitions;
+use gossip_check::history::{Op, OpType, Process, Value, number};
+use gossip_check::model::{
+    Answer, Bytes, Cursor, Expected, Id, LeaseId, Logged, Moment, Mutation, Range, Request, Root, Service, Write,
+    record,
+};
+use gossip_check::wgl::Entry;
+pub(crate) use partitioned::under_partitions;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 use super::{RegisterInput, RegisterOutput};
-use crate::history::{Op, OpType, Process, Value, number};
-use crate::model::{
-    Answer, Bytes, Cursor, Expected, Id, LeaseId, Logged, Moment, Mutation, Range, Request, Root, Service, Write,
-    record,
-};
-use crate::wgl::Entry;
 
 /// The size and seed of a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Shape {
-    pub seed: u64,
-    pub shards: usize,
+pub(crate) struct Shape {
+    pub(crate) seed: u64,
+    pub(crate) shards: usize,
     /// The number of clients for each shard. Each makes one call at a time.
-    pub clients: usize,
+    pub(crate) clients: usize,
     /// The total number of calls.
-    pub operations: usize,
+    pub(crate) operations: usize,
     /// The share of calls whose response is lost, per thousand.
-    pub lost: u64,
+    pub(crate) lost: u64,
 }
 
 /// The SplitMix64 generator, which produces the same numbers on every platform.
@@ -54,7 +54,7 @@ enum Phase<I, O> {
 }
 
 /// A history of one register with reads, writes and compare-and-sets over a small set of values.
-pub fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
+pub(crate) fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
     let mut rng = Rng::new(shape.seed);
     let mut clients = vec![Phase::Idle; shape.clients];
     let mut state = None;
@@ -113,15 +113,15 @@ fn apply_to_register(state: &mut Option<i64>, input: RegisterInput) -> RegisterO
 
 /// A service backed by the model, with the single run `r`.
 #[derive(Debug, Default)]
-pub struct ModelService {
-    pub service: Service,
+pub(crate) struct ModelService {
+    pub(crate) service: Service,
     /// The index of the service's last log entry.
     index: u64,
 }
 
 impl ModelService {
     /// Executes an invocation. Returns its completion with the log position, and the response if it is a mutation.
-    pub fn complete(&mut self, mut op: Op) -> (Op, Option<Answer>) {
+    pub(crate) fn complete(&mut self, mut op: Op) -> (Op, Option<Answer>) {
         op.typ = OpType::Ok;
         let Ok(Some(request)) = Request::read(&op.f, &op.value) else { return (self.read(op), None) };
         self.index += 1;
@@ -161,7 +161,7 @@ const LEASE_MS: u64 = 100;
 
 /// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read.
 /// Lost calls are not retried.
-pub fn shards(shape: &Shape) -> Vec<Op> {
+pub(crate) fn shards(shape: &Shape) -> Vec<Op> {
     let mut rng = Rng::new(shape.seed);
     let mut service = ModelService::default();
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);

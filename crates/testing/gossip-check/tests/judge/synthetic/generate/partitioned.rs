@@ -4,10 +4,11 @@
 //! same op id. A few lost attempts arrive only after their retry was answered, and no response ever reports their
 //! effect.
 
+use gossip_check::faults::Fault;
+use gossip_check::history::{Op, OpType, Process, Value, number};
+use gossip_check::model::{Answer, Cursor, Grant, LeaseId, Mutation, Range, Root, Write};
+
 use super::{ModelService, Rng, invocation, key, shard_name};
-use crate::faults::Fault;
-use crate::history::{Op, OpType, Process, Value, number};
-use crate::model::{Answer, Cursor, Grant, LeaseId, Mutation, Range, Root, Write};
 
 const WORKERS: usize = 10;
 const ROOTS: usize = 12;
@@ -33,7 +34,7 @@ struct Generator {
 }
 
 /// A correct history with at least this many calls, all in one run whose number of shards keeps growing.
-pub fn under_partitions(seed: u64, calls: usize) -> Vec<Op> {
+pub(crate) fn under_partitions(seed: u64, calls: usize) -> Vec<Op> {
     let mut generator = Generator {
         rng: Rng::new(seed),
         model: ModelService::default(),
