@@ -47,7 +47,7 @@ fn a_crate_depends_only_on_the_crates_below_it() {
         // Only the Maelstrom node, which is a default feature, brings test crates into the programs' package.
         ("gossip-worker --no-default-features", &format!("{server} server client ctl")),
         ("gossip-worker", &format!("{server} server client ctl edn maelstrom")),
-        ("gossip-sim", "check client core edn flags git-hash proto scan storage tls"),
+        ("gossip-sim", "check client core edn flags git-hash proto scan storage testkit tls"),
     ] {
         let all = dependencies(package);
         let ours: BTreeSet<&str> = all.iter().filter_map(|name| name.strip_prefix("gossip-")).collect();

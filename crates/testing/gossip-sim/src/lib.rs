@@ -18,11 +18,11 @@ pub mod invariants;
 #[cfg(feature = "simulator")]
 pub mod machine;
 pub mod reach;
-pub mod rng;
 #[cfg(feature = "simulator")]
 pub mod run;
 #[cfg(feature = "simulator")]
 pub mod shrink;
+pub mod subject;
 #[cfg(feature = "simulator")]
 pub mod sweep;
 pub mod time;

@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use crate::rng::mix;
+use gossip_testkit::rng::mix;
+
 use crate::time::Nanos;
 
 /// Records the events of a run.

@@ -55,7 +55,7 @@ use crate::history::Recorder;
 use crate::invariants::model::LeaseId;
 use crate::invariants::{Checked, Elections, Ledger, Logs, Rule, Violation};
 use crate::reach::{Event as Rare, RunCoverage};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::trace::Trace;
 use availability::Availability;
 pub use availability::Delay;
@@ -280,14 +280,14 @@ impl World {
 
     /// Runs to the end, or to the first violation.
     pub fn run(&mut self) -> Option<Violation> {
-        let mut rng = Rng::stream(self.options.seed, Subject::Operator);
+        let mut rng = Subject::Operator.stream(self.options.seed);
         self.record_clocks();
 
         for place in 0..self.machines.len() {
-            self.queue.after(rng.within(0, 5 * MILLI), Event::Start { place });
+            self.queue.after(rng.between(0, 5 * MILLI), Event::Start { place });
         }
         for worker in 0..self.options.workers {
-            self.queue.after(rng.within(0, 20 * MILLI), Event::Step { worker });
+            self.queue.after(rng.between(0, 20 * MILLI), Event::Step { worker });
         }
         for (number, planned) in self.schedule.iter().enumerate() {
             self.queue.at(planned.at, Event::FaultStart(number));
@@ -295,8 +295,8 @@ impl World {
 
         self.plan_upgrade();
         self.plan_liveness();
-        let mut rng = Rng::stream(self.options.seed, Subject::Backup);
-        self.queue.at(rng.within(0, self.options.fault_phase), Event::Backup { place: rng.index(self.options.nodes) });
+        let mut rng = Subject::Backup.stream(self.options.seed);
+        self.queue.at(rng.between(0, self.options.fault_phase), Event::Backup { place: rng.index(self.options.nodes) });
 
         while self.violation.is_none() && !self.done {
             match self.queue.step() {

@@ -3,7 +3,8 @@
 use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::fs::Failure;
 use gossip_sim::reach::RunCoverage;
-use gossip_sim::rng::{Rng, Subject};
+use gossip_sim::subject::Subject;
+use gossip_testkit::rng::Stream;
 
 use crate::world::nodes::{self, Node};
 use crate::world::random::{bits, index, within};
@@ -12,8 +13,8 @@ use crate::world::time::{Millis, TICK, sleep, wait_for};
 /// How long a node may run on a bad disk before the operator replaces it.
 const TIME_TO_FAIL: Millis = 500;
 
-fn disk_random() -> Rng {
-    Rng::stream(bits(), Subject::Disk(0))
+fn disk_random() -> Stream {
+    Subject::Disk(0).stream(bits())
 }
 
 /// A write and its sync are one step of a task. So the disks stop a few operations ahead, which may be inside a write.

@@ -4,9 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use gossip_core::consensus::Config;
+use gossip_testkit::rng::Stream;
 
 use super::{Fault, FaultSet};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 
 /// The fault level: which faults a run injects, and how often.
@@ -205,7 +206,7 @@ pub struct GroupOptions {
 impl Options {
     /// Derives the settings from `seed` and `level`. `nodes` overrides the number of nodes.
     pub fn draw(seed: u64, level: Level, length: Length, nodes: Option<usize>) -> Self {
-        let mut rng = Rng::stream(seed, Subject::Options);
+        let mut rng = Subject::Options.stream(seed);
         // Drawn even if `nodes` overrides it, so that the later draws stay the same.
         let drawn = if rng.chance_ppm(400_000) { 5 } else { 3 };
         let faults = draw_faults(&mut rng, seed, level);
@@ -213,7 +214,7 @@ impl Options {
 
         let (workers, steps, fault_phase) = match length {
             Length::Short => (8, 12, SECOND),
-            Length::Normal => (rng.within(4, 12) as usize, rng.within(15, 40) as u32, rng.within(5, 15) * SECOND),
+            Length::Normal => (rng.between(4, 12) as usize, rng.between(15, 40) as u32, rng.between(5, 15) * SECOND),
             Length::Long(seconds) => (10, u32::MAX, seconds * SECOND),
         };
         let think = match length {
@@ -228,18 +229,18 @@ impl Options {
             workers,
             steps,
             think,
-            runs: if length == Length::Short { 1 } else { rng.within(1, 3) as usize },
-            roots: rng.within(1, 6),
+            runs: if length == Length::Short { 1 } else { rng.between(1, 3) as usize },
+            roots: rng.between(1, 6),
             // A short run has too few gossip rounds to test anything, so skip gossip there.
             gossip: length != Length::Short,
             gossip_push: true,
-            mute: length != Length::Short && Rng::stream(seed, Subject::Mute).chance_ppm(300_000),
+            mute: length != Length::Short && Subject::Mute.stream(seed).chance_ppm(300_000),
             eviction: draw_eviction(seed, length),
             scan: false,
             liveness: false,
-            lease_ms: (200, 200 + rng.within(1, 10) * 200),
+            lease_ms: (200, 200 + rng.between(1, 10) * 200),
             fault_phase,
-            fault_gap: rng.within(100, 1_500) * MILLI / intensity,
+            fault_gap: rng.between(100, 1_500) * MILLI / intensity,
             faults,
             net: draw_net(&mut rng, faults, u32::try_from(intensity).unwrap_or(1)),
             disk: draw_disk(&mut rng),
@@ -268,7 +269,7 @@ impl Options {
     }
 
     /// A clock's initial rate: exact, within the drift margin, or beyond it.
-    pub fn draw_rate(&self, rng: &mut Rng, kind: Fault) -> u64 {
+    pub fn draw_rate(&self, rng: &mut Stream, kind: Fault) -> u64 {
         if self.faults.has(Fault::WildRate) && rng.chance_ppm(300_000) {
             return wild_rate(rng);
         }
@@ -277,18 +278,18 @@ impl Options {
 }
 
 /// A rate within the drift margin.
-pub fn sane_rate(rng: &mut Rng) -> u64 {
-    rng.within(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
+pub fn sane_rate(rng: &mut Stream) -> u64 {
+    rng.between(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
 }
 
 /// A rate beyond the drift margin.
 /// History checkers see this rate, and then allow two workers to rely on the same lease at once.
-pub fn wild_rate(rng: &mut Rng) -> u64 {
+pub fn wild_rate(rng: &mut Stream) -> u64 {
     const BEYOND: u64 = DRIFT_MARGIN + 1;
     if rng.chance_ppm(500_000) {
-        rng.within(TRUE_RATE / 2, TRUE_RATE - BEYOND)
+        rng.between(TRUE_RATE / 2, TRUE_RATE - BEYOND)
     } else {
-        rng.within(TRUE_RATE + BEYOND, TRUE_RATE * 2)
+        rng.between(TRUE_RATE + BEYOND, TRUE_RATE * 2)
     }
 }
 
@@ -303,7 +304,7 @@ pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
 
 /// Uses a separate RNG stream, so that the other settings derived from the seed are unaffected.
 fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
-    let mut rng = Rng::stream(seed, Subject::EvictionBy);
+    let mut rng = Subject::EvictionBy.stream(seed);
     let kinds = [EvictionBy::Recorded, EvictionBy::Number, EvictionBy::Bytes];
     if length == Length::Short || !rng.chance_ppm(300_000) {
         return None;
@@ -314,7 +315,7 @@ fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
 /// An upgrade kills nodes, so fault level 1 has no upgrades.
 fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
     let quiet = level == Level::NoFaults || length == Length::Short;
-    let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance_ppm(300_000);
+    let upgraded = !quiet && Subject::Upgrade.stream(seed).chance_ppm(300_000);
     if upgraded { Builds::Upgraded } else { Builds::New }
 }
 
@@ -324,7 +325,7 @@ const DRIFT_MARGIN: u64 = TRUE_RATE * gossip_check::DRIFT_MARGIN_PPM / 1_000_000
 /// Less than half of the margin, because the leader's clock may run fast while the lease holder's clock runs slow.
 const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 
-fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
+fn draw_faults(rng: &mut Stream, seed: u64, level: Level) -> FaultSet {
     let all = level.faults();
     // Clocks beyond the margin disable the check for overlapping leases, so most seeds omit them.
     let omits_wild_rate = level != Level::Swarm && rng.chance_ppm(750_000);
@@ -333,9 +334,9 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
         return all;
     }
     // The probability varies by seed, so that some seeds have a single kind of fault and some have nearly all.
-    let share = rng.within(1, 9) as u32 * 100_000;
+    let share = rng.between(1, 9) as u32 * 100_000;
     // Some fault kinds use a separate RNG stream, so that they do not affect which other faults are chosen.
-    let mut separate = Rng::stream(seed, Subject::SwarmDelays);
+    let mut separate = Subject::SwarmDelays.stream(seed);
     let exists = |fault: &Fault| match fault {
         Fault::SetBackDisk => true,
         _ if Fault::INDEPENDENT.contains(fault) => separate.chance_ppm(share),
@@ -344,10 +345,10 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     all.iter().filter(exists).fold(FaultSet::NONE, FaultSet::with)
 }
 
-fn draw_net(rng: &mut Rng, faults: FaultSet, intensity: u32) -> NetOptions {
-    let base = rng.within(1, 10) * 100 * MICRO;
+fn draw_net(rng: &mut Stream, faults: FaultSet, intensity: u32) -> NetOptions {
+    let base = rng.between(1, 10) * 100 * MICRO;
     let mut ppm = |fault, max: u64| {
-        let drawn = rng.within(max / 20, max) as u32 * intensity;
+        let drawn = rng.between(max / 20, max) as u32 * intensity;
         if faults.has(fault) { drawn } else { 0 }
     };
     NetOptions {
@@ -360,19 +361,19 @@ fn draw_net(rng: &mut Rng, faults: FaultSet, intensity: u32) -> NetOptions {
 }
 
 /// Most seeds have fast disks. The others have slow ones, on which writes queue up.
-fn draw_disk(rng: &mut Rng) -> DiskOptions {
+fn draw_disk(rng: &mut Stream) -> DiskOptions {
     let max = if rng.chance_ppm(250_000) { 200 } else { 20 };
-    DiskOptions { sync: (50 * MICRO, 50 * MICRO + rng.within(1, max) * 100 * MICRO) }
+    DiskOptions { sync: (50 * MICRO, 50 * MICRO + rng.between(1, max) * 100 * MICRO) }
 }
 
-fn draw_group(rng: &mut Rng) -> GroupOptions {
-    let snapshot_entries = rng.within(20, 300);
+fn draw_group(rng: &mut Stream) -> GroupOptions {
+    let snapshot_entries = rng.between(20, 300);
     GroupOptions {
         // The bounds of A1 to A4 assume the default timeouts.
         tick: Config::default().tick.as_nanos() as Nanos,
         snapshot_entries,
-        keep_entries: rng.within(0, snapshot_entries / 2),
-        max_in_flight: if rng.chance_ppm(100_000) { rng.within(1, 4) as usize } else { 4096 },
-        max_waiters: if rng.chance_ppm(100_000) { rng.within(1, 3) as usize } else { 65_536 },
+        keep_entries: rng.between(0, snapshot_entries / 2),
+        max_in_flight: if rng.chance_ppm(100_000) { rng.between(1, 4) as usize } else { 4096 },
+        max_waiters: if rng.chance_ppm(100_000) { rng.between(1, 3) as usize } else { 65_536 },
     }
 }

@@ -1,11 +1,13 @@
 //! The faults of the liveness phase. They affect only a minority of the nodes,
 //! and last until the majority has finished the work.
 
+use gossip_testkit::rng::Stream;
+
 use super::Fault;
 use super::options::Options;
 use super::schedule::{Action, Planned, Target, links};
 use super::triggered::{Effect, End, Trigger, Triggered};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::time::{MILLI, Nanos, SECOND};
 
 /// How long the workers keep running in the liveness phase.
@@ -66,16 +68,16 @@ impl Failure {
 /// Generates up to two faults for each node of a minority.
 /// They start with the liveness phase, at a later time, or in the middle of an exchange.
 pub(super) fn draw(options: &Options) -> Vec<Planned> {
-    let mut rng = Rng::stream(options.seed, Subject::Permanent);
+    let mut rng = Subject::Permanent.stream(options.seed);
     let begin = options.fault_phase + 1;
     let mut schedule = Vec::new();
     for _ in 0..(options.nodes - 1) / 2 {
         let target = if rng.chance_ppm(600_000) { Target::Leader } else { Target::Node(rng.index(options.nodes)) };
-        let at = begin + if rng.chance_ppm(500_000) { 0 } else { rng.within(0, LIVENESS_LOAD / 3) };
+        let at = begin + if rng.chance_ppm(500_000) { 0 } else { rng.between(0, LIVENESS_LOAD / 3) };
         let trigger =
             (rng.chance_ppm(400_000) && options.faults.has(Fault::Triggered)).then(|| Trigger::draw_step(&mut rng));
         let end = if rng.chance_ppm(500_000) { End::Sender } else { End::Receiver };
-        for _ in 0..rng.within(1, 2) {
+        for _ in 0..rng.between(1, 2) {
             let (fault, failure) = draw_failure(&mut rng);
             let action = trigger.map_or(Action::Permanent(target, failure), |trigger| {
                 Action::Triggered(Triggered { trigger, delay: 0, end, effect: Effect::Permanent(failure) })
@@ -103,9 +105,9 @@ fn cause(trigger: Trigger, node: usize) -> Option<(Fault, Action)> {
     }
 }
 
-fn draw_failure(rng: &mut Rng) -> (Fault, Failure) {
+fn draw_failure(rng: &mut Stream) -> (Fault, Failure) {
     const ALL: u32 = u32::MAX;
-    let some = rng.bits() as u32;
+    let some = rng.next_u64() as u32;
     let peers = if rng.chance_ppm(500_000) { ALL } else { some };
     match rng.weighted(&[2, 2, 3, 3, 1, 2, 2, 3, 2, 4]) {
         0 => (Fault::Crash, Failure::Crash),

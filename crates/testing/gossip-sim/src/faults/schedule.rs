@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use gossip_testkit::rng::Stream;
+
 use super::options::{Builds, Options, sane_rate, wild_rate};
 use super::permanent::{self, Failure};
 use super::triggered::{self, Triggered};
 use super::{Fault, FaultSet, slow_network};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::time::{MILLI, Nanos, SECOND};
 
 /// A scheduled fault.
@@ -148,40 +150,40 @@ pub fn draw(options: &Options) -> Vec<Planned> {
 /// With three, the leader must reject the removal until the partition ends.
 fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     let fault = Fault::MissedMembership;
-    let mut rng = Rng::stream(options.seed, Subject::MissedMembership);
-    let lasts = rng.within(1_500, 4_000) * MILLI;
+    let mut rng = Subject::MissedMembership.stream(options.seed);
+    let lasts = rng.between(1_500, 4_000) * MILLI;
     let is_enabled = options.faults.has(fault) && options.faults.has(Fault::Membership);
     if !is_enabled || lasts >= options.fault_phase || !rng.chance_ppm(300_000) {
         return Vec::new();
     }
     // Start early, while the workers are busiest, so that the leader compacts its log during the partition.
-    let at = rng.within(0, (options.fault_phase - lasts) / 4);
+    let at = rng.between(0, (options.fault_phase - lasts) / 4);
     let isolated = rng.index(options.nodes);
     let replaced = (isolated + 1 + rng.index(options.nodes - 1)) % options.nodes;
     let cut = Action::Cut(links(options.nodes, |from, to| from == isolated || to == isolated));
     vec![
         Planned { at, lasts, fault, action: cut },
-        Planned { at: at + rng.within(0, SECOND), lasts: 0, fault, action: Action::Replace(replaced) },
+        Planned { at: at + rng.between(0, SECOND), lasts: 0, fault, action: Action::Replace(replaced) },
     ]
 }
 
 /// Uses a separate RNG stream. The previous release does not announce its restarts, so it cannot detect a rolled-back
 /// disk.
 fn draw_set_backs(options: &Options) -> Vec<Planned> {
-    let mut rng = Rng::stream(options.seed, Subject::SetBack);
+    let mut rng = Subject::SetBack.stream(options.seed);
     if !options.faults.has(Fault::SetBackDisk) || options.builds != Builds::New || !rng.chance_ppm(300_000) {
         return Vec::new();
     }
     vec![Planned {
-        at: rng.within(options.fault_phase / 4, options.fault_phase),
-        lasts: rng.within(50, 500) * MILLI,
+        at: rng.between(options.fault_phase / 4, options.fault_phase),
+        lasts: rng.between(50, 500) * MILLI,
         fault: Fault::SetBackDisk,
         action: Action::SetBack(rng.index(options.nodes)),
     }]
 }
 
 fn draw_mixed(options: &Options) -> Vec<Planned> {
-    let mut rng = Rng::stream(options.seed, Subject::Schedule);
+    let mut rng = Subject::Schedule.stream(options.seed);
     let kinds: Vec<Fault> = options.faults.iter().filter(|fault| weight(*fault) > 0).collect();
     let weights: Vec<u32> = kinds.iter().map(|&fault| weight(fault)).collect();
     let mut schedule = Vec::new();
@@ -191,12 +193,12 @@ fn draw_mixed(options: &Options) -> Vec<Planned> {
     // In most seeds, the cluster has time to elect a leader before the first fault.
     let mut at = if rng.chance_ppm(800_000) { SECOND / 2 } else { 0 };
     loop {
-        at += rng.within(0, 2 * options.fault_gap);
+        at += rng.between(0, 2 * options.fault_gap);
         if at >= options.fault_phase {
             return schedule;
         }
         let fault = kinds[rng.weighted(&weights)];
-        let lasts = rng.within(50, 2_500) * MILLI;
+        let lasts = rng.between(50, 2_500) * MILLI;
         let lasts = lasts.min(options.fault_phase - at);
         schedule.push(Planned { at, lasts, fault, action: draw_action(&mut rng, options, fault) });
     }
@@ -221,7 +223,7 @@ fn weight(fault: Fault) -> u32 {
     }
 }
 
-fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
+fn draw_action(rng: &mut Stream, options: &Options, fault: Fault) -> Action {
     let n = options.nodes;
     let node = rng.index(n);
     let worker = rng.index(options.workers);
@@ -231,21 +233,21 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
         Fault::PartitionHalves => Action::Cut(both_ways(&draw_sides(rng, n, n / 2))),
         Fault::PartitionNode => Action::Cut(both_ways(&draw_sides(rng, n, 1))),
         Fault::PartitionOneWay => {
-            let minority = rng.within(1, n as u64 / 2) as usize;
+            let minority = rng.between(1, n as u64 / 2) as usize;
             Action::Cut(one_way(&draw_sides(rng, n, minority), rng.chance_ppm(500_000)))
         }
         Fault::PartitionBridge => Action::Cut(bridge(rng, n)),
         Fault::SlowLink => {
-            let minority = rng.within(1, n as u64 / 2) as usize;
-            Action::Slow(both_ways(&draw_sides(rng, n, minority)), rng.within(5, 60))
+            let minority = rng.between(1, n as u64 / 2) as usize;
+            Action::Slow(both_ways(&draw_sides(rng, n, minority)), rng.between(5, 60))
         }
         Fault::CutWorker => Action::CutWorker(worker),
-        Fault::SlowSync => Action::SlowSync(target, rng.within(5, 100)),
+        Fault::SlowSync => Action::SlowSync(target, rng.between(5, 100)),
         Fault::FailedSync => Action::FailSync(target),
         Fault::DiskFull => Action::FillDisk(target),
         Fault::FlippedBit => Action::FlipBit(target),
         Fault::WallJump => {
-            let by = rng.within(SECOND, 600 * SECOND) as i64;
+            let by = rng.between(SECOND, 600 * SECOND) as i64;
             Action::JumpWall(target, if rng.chance_ppm(500_000) { by } else { -by })
         }
         Fault::WorkerRate => Action::WorkerRate(worker, sane_rate(rng)),
@@ -253,7 +255,7 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
         Fault::WildRate if rng.chance_ppm(500_000) => Action::WorkerRate(worker, wild_rate(rng)),
         Fault::WildRate => Action::Rate(target, wild_rate(rng)),
         Fault::Crash => Action::Kill { target, after: None },
-        Fault::CrashBetween => Action::Kill { target, after: Some(rng.within(0, 12) as u32) },
+        Fault::CrashBetween => Action::Kill { target, after: Some(rng.between(0, 12) as u32) },
         Fault::KillAll => Action::KillAll,
         Fault::PauseLeader => Action::Pause(Target::Leader),
         Fault::PauseNode => Action::Pause(Target::Node(node)),
@@ -269,7 +271,7 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
 }
 
 /// For each node, whether it is on the minority side.
-fn draw_sides(rng: &mut Rng, n: usize, small: usize) -> Vec<bool> {
+fn draw_sides(rng: &mut Stream, n: usize, small: usize) -> Vec<bool> {
     let mut nodes: Vec<usize> = (0..n).collect();
     rng.shuffle(&mut nodes);
     let mut sides = vec![false; n];
@@ -289,7 +291,7 @@ fn one_way(small: &[bool], outward: bool) -> Vec<(usize, usize)> {
     links(small.len(), |from, to| small[from] != small[to] && small[from] == outward)
 }
 
-fn bridge(rng: &mut Rng, n: usize) -> Vec<(usize, usize)> {
+fn bridge(rng: &mut Stream, n: usize) -> Vec<(usize, usize)> {
     let mut nodes: Vec<usize> = (0..n).collect();
     rng.shuffle(&mut nodes);
     let middle = nodes[0];

@@ -4,13 +4,14 @@
 //! Faults at random times almost never line up like that.
 
 use gossip_core::consensus::raises_level;
+use gossip_testkit::rng::Stream;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::Fault;
 use super::options::Options;
 use super::permanent::Failure;
 use super::schedule::{Action, Planned, Target};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::time::{MILLI, Nanos};
 
 /// The kind of message whose delivery starts a fault.
@@ -72,7 +73,7 @@ impl Trigger {
     ];
 
     /// A random step of a random exchange.
-    pub(super) fn draw_step(rng: &mut Rng) -> Trigger {
+    pub(super) fn draw_step(rng: &mut Stream) -> Trigger {
         let steps = Trigger::EXCHANGES[rng.index(Trigger::EXCHANGES.len())];
         steps[rng.index(steps.len())]
     }
@@ -167,7 +168,7 @@ impl Triggered {
 /// Generates groups of faults that share a trigger. It uses its own random stream, so the rest of the schedule does not
 /// depend on it.
 pub(super) fn draw(options: &Options) -> Vec<Planned> {
-    let mut rng = Rng::stream(options.seed, Subject::Triggered);
+    let mut rng = Subject::Triggered.stream(options.seed);
     let mut schedule = Vec::new();
     if !options.faults.has(Fault::Triggered) || !rng.chance_ppm(500_000) {
         return schedule;
@@ -175,18 +176,18 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
     // Each seed enables only a few triggers.
     let weights = Trigger::WEIGHTS.map(|(_, weight)| weight);
     let triggers: Vec<Trigger> = (0..=rng.index(3)).map(|_| Trigger::WEIGHTS[rng.weighted(&weights)].0).collect();
-    let mut at = rng.within(0, 1_000 * MILLI);
+    let mut at = rng.between(0, 1_000 * MILLI);
     while at < options.fault_phase {
         let trigger = triggers[rng.index(triggers.len())];
         schedule.extend(draw_group(&mut rng, options, trigger, at));
-        at += rng.within(300, 2_000) * MILLI;
+        at += rng.between(300, 2_000) * MILLI;
     }
     schedule
 }
 
 /// Generates the groups that the liveness mode adds. They wait from the start, because some exchanges occur only once.
 pub(super) fn draw_for_exchanges(options: &Options) -> Vec<Planned> {
-    let mut rng = Rng::stream(options.seed, Subject::Exchanges);
+    let mut rng = Subject::Exchanges.stream(options.seed);
     let mut schedule = Vec::new();
     if options.faults.has(Fault::Triggered) {
         // The start time identifies a group.
@@ -199,7 +200,7 @@ pub(super) fn draw_for_exchanges(options: &Options) -> Vec<Planned> {
 }
 
 /// Generates the faults that one message starts.
-fn draw_group(rng: &mut Rng, options: &Options, trigger: Trigger, at: Nanos) -> Vec<Planned> {
+fn draw_group(rng: &mut Stream, options: &Options, trigger: Trigger, at: Nanos) -> Vec<Planned> {
     let mut schedule = Vec::new();
     for end in [End::Sender, End::Receiver] {
         for (effect, fault, ppm) in EFFECTS {

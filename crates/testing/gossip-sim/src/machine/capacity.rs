@@ -10,12 +10,13 @@ use gossip_core::coordination::{
     Stamp, TenantId, WorkerId,
 };
 use gossip_core::level::Level;
+use gossip_testkit::rng::Stream;
 
 use super::draw::percent;
 use super::pair::{Outcome, Pair};
 use super::{Plan, Report};
 use crate::invariants::{Checked, Rule, Violation, ensure};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 const NAME: &str = "a valid name";
 const WORKING_TENANTS: [&str; 3] = ["a", "b", "c"];
@@ -35,7 +36,7 @@ struct Work {
 }
 
 struct History<'a> {
-    rng: Rng,
+    rng: Stream,
     pair: Pair<'a>,
     now: u64,
     /// The claims that succeeded, and each shard's last renewal.
@@ -45,7 +46,7 @@ struct History<'a> {
 pub(super) fn play(plan: &Plan, report: &mut Report) -> Checked {
     // Comparing so large a state after each entry would take minutes.
     let pair = Pair::new(&Plan { is_thorough: false, ..*plan }, false, report);
-    let mut history = History { rng: Rng::stream(plan.seed, Subject::Options), pair, now: 0, sent: Vec::new() };
+    let mut history = History { rng: Subject::Options.stream(plan.seed), pair, now: 0, sent: Vec::new() };
     history.pair.set_level(Level::NEWEST);
     let ceiling = history.set_quotas()?;
     let mut works = history.fill()?;
@@ -119,7 +120,7 @@ impl History<'_> {
             self.require(tenant, "pool", Op::CreatePool { metadata: Vec::new(), items: vec![Item(vec![b'i'])] })?;
             loop {
                 let run = format!("r{}", works.len());
-                let unfinished = self.rng.within(10, 55) as u8;
+                let unfinished = self.rng.between(10, 55) as u8;
                 let shards = (0..unfinished).map(spec).collect();
                 let (_, created) = self.call(tenant, &run, Op::CreateRun { metadata: Vec::new() })?;
                 let (_, registered) = self.call(tenant, &run, Op::RegisterShards { shards, start: true })?;
@@ -162,7 +163,7 @@ impl History<'_> {
         let grant = work.held.swap_remove(self.rng.index(work.held.len()));
         let lease = || lease_of(&grant);
         let cursor = |bytes: u64| Cursor { key: grant.range.start.clone(), token: vec![0; bytes as usize - 1] };
-        let small = cursor(self.rng.within(1, SMALL_CURSOR));
+        let small = cursor(self.rng.between(1, SMALL_CURSOR));
         self.require(work.tenant, &work.run, Op::Checkpoint { lease: lease(), cursor: small })?;
         if percent(&mut self.rng, 25) {
             return self.require(work.tenant, &work.run, Op::Release { lease: lease() }).map(drop);
@@ -174,7 +175,7 @@ impl History<'_> {
         self.sent.extend(renewal);
         // One tenant takes all the room that it can get.
         if work.tenant == WORKING_TENANTS[0] {
-            let large = cursor(self.rng.within(SMALL_CURSOR, 60_000));
+            let large = cursor(self.rng.between(SMALL_CURSOR, 60_000));
             self.call(work.tenant, &work.run, Op::Checkpoint { lease: lease(), cursor: large }).map(drop)?;
         }
         work.unfinished -= 1;
@@ -183,7 +184,7 @@ impl History<'_> {
 
     /// No shard gets enough requests to evict one, so a retry gets its response unless that was dropped.
     fn retry(&mut self) -> Checked {
-        let Some(command) = self.rng.pick(&self.sent) else { return Ok(()) };
+        let Some(command) = self.rng.try_pick(&self.sent) else { return Ok(()) };
         let outcome = self.pair.apply(Stamp(self.now), command)?;
         let is_harmless = match &outcome {
             Ok(_) => self.pair.state.effect(self.pair.index) < self.pair.index,

@@ -9,9 +9,9 @@ use gossip_core::coordination::{
     Cursor, Fence, Item, Key, LeaseRef, Op, QuotaChange, Range, RunStatus, ShardId, ShardSpec, ShardStatus, ShardView,
     Totals, WorkerId,
 };
+use gossip_testkit::rng::Stream;
 
 use super::details::Records;
-use crate::rng::Rng;
 
 pub(super) const LONG_RETENTION_MS: u64 = 2_500;
 
@@ -23,12 +23,12 @@ pub(super) enum Kind {
     Locks,
 }
 
-pub(super) fn percent(rng: &mut Rng, percent: u32) -> bool {
+pub(super) fn percent(rng: &mut Stream, percent: u32) -> bool {
     rng.chance_ppm(percent * 10_000)
 }
 
 /// The value, or one of its two neighbors.
-pub(super) fn near(rng: &mut Rng, value: u64) -> u64 {
+pub(super) fn near(rng: &mut Stream, value: u64) -> u64 {
     (value + rng.below(3)).saturating_sub(1)
 }
 
@@ -37,7 +37,7 @@ fn shard_id(name: &str) -> ShardId {
 }
 
 pub(super) struct Draw<'a> {
-    pub(super) rng: &'a mut Rng,
+    pub(super) rng: &'a mut Stream,
     pub(super) now: u64,
     /// Whether sizes are often at their limits.
     pub(super) is_large: bool,
@@ -215,7 +215,7 @@ impl<'a> Draw<'a> {
         let mut suitable = self.shards().iter().filter(|shard| is_suitable(shard));
         let number = self.rng.index(suitable.clone().count());
         let all = self.shards();
-        let view = suitable.nth(number).filter(|_| percent(self.rng, 85)).or_else(|| self.rng.pick(all));
+        let view = suitable.nth(number).filter(|_| percent(self.rng, 85)).or_else(|| self.rng.try_pick(all));
         (view.map_or_else(|| shard_id("none"), |view| view.shard.clone()), view)
     }
 
@@ -241,7 +241,7 @@ impl<'a> Draw<'a> {
             (0..8, _) => near(self.rng, MIN_LEASE_MS),
             (8..10, _) => near(self.rng, MAX_LEASE_MS),
             (10..40, Some(left)) => near(self.rng, left),
-            _ => self.rng.within(MIN_LEASE_MS, 1_000),
+            _ => self.rng.between(MIN_LEASE_MS, 1_000),
         }
     }
 
@@ -303,7 +303,7 @@ impl<'a> Draw<'a> {
             (0, Some(view)) => self.beside(&view.range.start),
             (1, Some(view)) => self.beside(&view.range.end),
             (2 | 3, _) => self.beside(progress(view)),
-            _ => [progress(view), &[self.rng.within(1, 6) as u8]].concat().into(),
+            _ => [progress(view), &[self.rng.between(1, 6) as u8]].concat().into(),
         };
         self.padded(key)
     }

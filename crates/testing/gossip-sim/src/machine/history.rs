@@ -8,16 +8,17 @@ use gossip_core::coordination::limits::{
 };
 use gossip_core::coordination::{Answer, Command, Grant, Op, OpId, QuotaChange, Rejection, RunId, Stamp, TenantId};
 use gossip_core::level::Level;
+use gossip_testkit::rng::Stream;
 
 use super::details::Records;
 use super::draw::{Draw, Kind, LONG_RETENTION_MS, near, percent};
 use super::pair::Pair;
 use super::{Plan, Report};
 use crate::invariants::{Checked, Violation};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 struct History<'a> {
-    rng: Rng,
+    rng: Stream,
     pair: Pair<'a>,
     /// No pools, locks, retention or changes of quotas. Such a history starts at any cluster level.
     has_only_plain_runs: bool,
@@ -32,10 +33,10 @@ struct History<'a> {
 }
 
 pub(super) fn play(plan: &Plan, report: &mut Report) -> Checked {
-    let mut rng = Rng::stream(plan.seed, Subject::Options);
+    let mut rng = Subject::Options.stream(plan.seed);
     let (has_only_plain_runs, has_large_values) = (percent(&mut rng, 50), percent(&mut rng, 5));
     let lowest = if has_only_plain_runs { Level(0) } else { Level::QUOTAS_AND_POOLS };
-    let level = Level(rng.within(lowest.0.into(), Level::NEWEST.0.into()) as u32);
+    let level = Level(rng.between(lowest.0.into(), Level::NEWEST.0.into()) as u32);
 
     let runs = [
         ("job", Kind::Plain),

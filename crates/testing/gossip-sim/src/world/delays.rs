@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use gossip_core::consensus::{Input, NodeId};
+use gossip_testkit::rng::Stream;
 use raft::eraftpb::Message;
 
 use super::queue::{MILLI, Nanos};
@@ -14,7 +15,7 @@ use crate::faults::schedule::Action;
 use crate::faults::triggered::Trigger;
 use crate::invariants::CheckedStateMachine;
 use crate::reach::Event as Rare;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 /// The time before a paused node resumes during which workers prefer to send it their reads.
 const BEFORE_RESUME: Nanos = 150 * MILLI;
@@ -42,12 +43,12 @@ pub(super) struct Delays {
     triggers: Vec<Trigger>,
     /// When each paused node will resume.
     resumes: BTreeMap<usize, Nanos>,
-    rng: Rng,
+    rng: Stream,
 }
 
 impl Delays {
     pub(super) fn new(options: &Options) -> Self {
-        let rng = Rng::stream(options.seed, Subject::Delays);
+        let rng = Subject::Delays.stream(options.seed);
         Delays { held: BTreeMap::new(), armed: Vec::new(), triggers: Vec::new(), resumes: BTreeMap::new(), rng }
     }
 
@@ -146,7 +147,7 @@ impl World {
             burst.into_iter().for_each(|message| self.deliver(from, to, message));
         }
         if !last {
-            self.queue.after(self.delays.rng.within(1, 50) * MILLI, Event::FaultEnd(number));
+            self.queue.after(self.delays.rng.between(1, 50) * MILLI, Event::FaultEnd(number));
         }
         last
     }

@@ -17,7 +17,7 @@ use super::{Event, World, address};
 use crate::faults::Fault;
 use crate::faults::options::Builds;
 use crate::reach::Event as Rare;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 /// How often a process checks for new metadata to publish.
 const PUBLISH: Duration = Duration::from_millis(500);
@@ -254,7 +254,7 @@ impl World {
     /// At the end, cuts gossip between two nodes and lets every node publish.
     /// The other nodes must relay their metadata.
     pub(super) fn mute(&mut self) {
-        let mut rng = Rng::stream(self.options.seed, Subject::Mute);
+        let mut rng = Subject::Mute.stream(self.options.seed);
         let n = self.machines.len();
         let a = rng.index(n);
         self.muted = Some((a, (a + 1 + rng.index(n - 1)) % n));

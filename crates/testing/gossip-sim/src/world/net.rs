@@ -1,13 +1,14 @@
 //! The network: decides for each message whether, when and how often it arrives.
 
 use gossip_core::consensus::Lane;
+use gossip_testkit::rng::Stream;
 
 use super::capacity::Capacity;
 use super::queue::Nanos;
 use crate::faults::Fault;
 use crate::faults::options::{NetOptions, Options};
 use crate::reach::RunCoverage;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 /// The delays after which a message and its duplicate arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +23,7 @@ const LOST: Delivery = Delivery { first: None, copy: None };
 
 #[derive(Debug)]
 struct Link {
-    rng: Rng,
+    rng: Stream,
     /// The scheduled faults that currently cut the link.
     cuts: Vec<Fault>,
     /// The multiplier for the link's latency.
@@ -49,7 +50,7 @@ pub struct Net {
     links: Vec<Link>,
     /// For each node, one bit for each node to which its link is cut or slow. Derived from the links.
     faulty: [u32; 8],
-    worker_rng: Vec<Rng>,
+    worker_rng: Vec<Stream>,
     worker_cuts: Vec<u32>,
 }
 
@@ -58,7 +59,7 @@ impl Net {
     pub fn new(options: &Options) -> Self {
         let n = options.nodes;
         let link = |index: usize| Link {
-            rng: Rng::stream(options.seed, Subject::Link((index / n) as u32, (index % n) as u32)),
+            rng: Subject::Link((index / n) as u32, (index % n) as u32).stream(options.seed),
             cuts: Vec::new(),
             slowness: 1,
             loses_entries: false,
@@ -72,7 +73,7 @@ impl Net {
             nodes: n,
             links: (0..n * n).map(link).collect(),
             faulty: [0; 8],
-            worker_rng: (0..clients).map(|w| Rng::stream(options.seed, Subject::Link(u32::MAX, w as u32))).collect(),
+            worker_rng: (0..clients).map(|w| Subject::Link(u32::MAX, w as u32).stream(options.seed)).collect(),
             worker_cuts: vec![0; clients],
         }
     }
@@ -108,20 +109,20 @@ impl Net {
 
         let connection = &mut link.connections[lane as usize];
         let Some(mut delay) = self.capacity.transmit(&mut connection.free_at, bytes, now, reach) else { return LOST };
-        delay += link.rng.within(options.delay.0, options.delay.1) * link.slowness;
+        delay += link.rng.between(options.delay.0, options.delay.1) * link.slowness;
         if link.slowness > 1 {
             reach.fault(Fault::SlowLink);
         }
         if link.rng.chance_ppm(options.reorder) {
             reach.fault(Fault::Reorder);
-            delay += link.rng.within(1, 30) * options.delay.1;
+            delay += link.rng.between(1, 30) * options.delay.1;
         } else {
             // The message must not overtake an earlier one on its connection.
             connection.latest = connection.latest.max(now + delay);
             delay = connection.latest - now;
         }
 
-        let copy = link.rng.chance_ppm(options.duplicate).then(|| delay + link.rng.within(0, 20 * options.delay.1));
+        let copy = link.rng.chance_ppm(options.duplicate).then(|| delay + link.rng.between(0, 20 * options.delay.1));
         if copy.is_some() {
             reach.fault(Fault::Duplicate);
         }
@@ -141,7 +142,7 @@ impl Net {
             reach.fault(Fault::LostAnswer);
             return None;
         }
-        Some(rng.within(options.delay.0, options.delay.1))
+        Some(rng.between(options.delay.0, options.delay.1))
     }
 
     /// Cuts directed links. If `cut` is false, removes one cut of this kind from each link.

@@ -5,6 +5,7 @@
 //! A rejection that went through the log counts as acknowledged.
 
 use gossip_core::coordination::Command;
+use gossip_testkit::rng::Stream;
 
 use super::availability::Delay;
 use super::node::Caller;
@@ -12,7 +13,7 @@ use super::queue::{MILLI, Nanos, SECOND};
 use super::request::{Reply, Request};
 use super::workers::{contended_run_setup, large_write};
 use super::{Event, World};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 const RESEND_INTERVAL: Nanos = 100 * MILLI;
 /// Longer than the bound of A1, even on a slow network.
@@ -21,7 +22,7 @@ const TIMEOUT: Nanos = 20 * SECOND;
 /// The sequence of probe writes.
 #[derive(Debug)]
 pub(super) struct Probe {
-    rng: Rng,
+    rng: Stream,
     acknowledged: u64,
     pending: Option<Write>,
     /// The earliest time for the next write.
@@ -37,7 +38,7 @@ struct Write {
 
 impl Probe {
     pub(super) fn new(seed: u64) -> Self {
-        Probe { rng: Rng::stream(seed, Subject::Probe), acknowledged: 0, pending: None, next: 0 }
+        Probe { rng: Subject::Probe.stream(seed), acknowledged: 0, pending: None, next: 0 }
     }
 }
 

@@ -11,7 +11,7 @@ use super::{Event, World};
 use crate::faults::Fault;
 use crate::fs::SimFs;
 use crate::invariants::{Rule, Violation};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 /// How often a pending rollback checks its preconditions.
 const RETRY_INTERVAL: Nanos = 7 * MILLI;
@@ -27,7 +27,7 @@ impl World {
     /// Records a process start on disk, before the process sends anything.
     pub(super) fn note_start(&mut self, place: usize) {
         let machine = &mut self.machines[place];
-        let mark = Rng::stream(machine.seed, Subject::Step(place as u32, machine.generation)).bits();
+        let mark = Subject::Step(place as u32, machine.generation).stream(machine.seed).next_u64();
         machine.starts.begin(mark);
         if self.options.faults.has(Fault::SetBackDisk) {
             machine.copies.older = machine.copies.newest.replace((machine.disk.copy(), machine.starts.clone()));

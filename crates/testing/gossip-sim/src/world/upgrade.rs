@@ -8,7 +8,7 @@ use gossip_core::level::Level as ClusterLevel;
 use super::queue::{MILLI, Nanos};
 use super::{Event, World};
 use crate::faults::options::Builds;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 /// The delay between stopping the old process and starting the new one.
 const RESTART_DELAY: Nanos = 150 * MILLI;
@@ -31,7 +31,7 @@ impl World {
         if self.options.builds != Builds::Upgraded {
             return;
         }
-        let mut rng = Rng::stream(self.options.seed, Subject::Upgrade);
+        let mut rng = Subject::Upgrade.stream(self.options.seed);
         let mut places: Vec<usize> = (0..self.machines.len()).collect();
         rng.shuffle(&mut places);
         let mut steps: Vec<(usize, ClusterLevel)> = places.iter().map(|&place| (place, ClusterLevel::NEWEST)).collect();
@@ -42,7 +42,7 @@ impl World {
         }
         let gap = self.options.fault_phase / (steps.len() as u64 + 1);
         for (step, (place, build)) in (0..).zip(steps) {
-            self.queue.at(step * gap + rng.within(0, gap / 2), Event::Install { place, build });
+            self.queue.at(step * gap + rng.between(0, gap / 2), Event::Install { place, build });
         }
     }
 

@@ -7,6 +7,7 @@ use gossip_check::model;
 use gossip_core::consensus::{Status, Token};
 use gossip_core::coordination::{Command, Op, Rejection};
 use gossip_core::time::Time;
+use gossip_testkit::rng::Stream;
 
 use super::availability::Delay;
 use super::excuses::Excuse;
@@ -16,7 +17,7 @@ use super::{Event, World};
 use crate::convert;
 use crate::faults::Fault;
 use crate::invariants::{Rule, Violation};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 /// The share of retries during which the caller cancels, in ppm.
 const CANCELS: u32 = 200_000;
@@ -27,7 +28,7 @@ pub(super) struct Waits {
     open: BTreeMap<Token, Wait>,
     /// The log index of the latest retry that had its chance of a cancellation.
     last_retry: u64,
-    rng: Rng,
+    rng: Stream,
 }
 
 /// An acquire, claim or lock request with a wait, from its arrival at a node to the response.
@@ -45,7 +46,7 @@ struct Wait {
 
 impl Waits {
     pub(super) fn new(seed: u64) -> Self {
-        Waits { open: BTreeMap::new(), last_retry: 0, rng: Rng::stream(seed, Subject::Cancels) }
+        Waits { open: BTreeMap::new(), last_retry: 0, rng: Subject::Cancels.stream(seed) }
     }
 }
 

@@ -25,6 +25,7 @@ use gossip_core::coordination::{
     WorkerId,
 };
 use gossip_core::time::Time;
+use gossip_testkit::rng::Stream;
 
 use super::clock::Clock;
 use super::node::Caller;
@@ -35,7 +36,7 @@ use crate::faults::Fault;
 use crate::faults::options::Options;
 use crate::history;
 use crate::reach::Event as Rare;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 
 pub(super) use contention::{contended_run_setup, large_write};
 use eviction::Eviction;
@@ -69,7 +70,7 @@ pub(super) struct Worker {
     pub(super) name: WorkerId,
     process: i64,
     pub(super) clock: Clock,
-    rng: Rng,
+    rng: Stream,
     steps: u32,
     held: Vec<Lease>,
     /// The leases that the worker has released, lost or let expire.
@@ -163,7 +164,7 @@ struct Call {
 
 impl Worker {
     pub(super) fn new(options: &Options, place: usize) -> Self {
-        let mut rng = Rng::stream(options.seed, Subject::Worker(place as u32));
+        let mut rng = Subject::Worker(place as u32).stream(options.seed);
         let rate = options.draw_rate(&mut rng, Fault::WorkerRate);
         let reading = rng.below(1 << 42);
         let name = format!("w{place}");
@@ -276,7 +277,7 @@ impl World {
         let step = (place, worker.taken);
         worker.taken += 1;
         // Each step has its own random stream, so omitting one does not change the others.
-        worker.rng = Rng::stream(self.options.seed, Subject::Step(place as u32, step.1));
+        worker.rng = Subject::Step(place as u32, step.1).stream(self.options.seed);
         let draft = if contends { self.contend(place) } else { self.choose(place) };
         match draft.filter(|_| !self.skipped.contains(&step)) {
             Some(draft) => {
@@ -300,7 +301,7 @@ impl World {
     fn think(&mut self, place: usize) {
         let (low, high) = self.options.think;
         let worker = &mut self.workers[place];
-        let drawn = worker.rng.within(low, high);
+        let drawn = worker.rng.between(low, high);
         let pause = worker.rest.take().unwrap_or(drawn);
         self.queue.after(pause, Event::Step { worker: place });
     }
@@ -344,14 +345,14 @@ impl World {
         let wait = if let Request::Submit { wait, .. } = &call.ask { *wait } else { 0 };
         // Some clients time out before their requested wait is over.
         let times_out_early = wait > 0 && worker.rng.chance_ppm(100_000);
-        let timeout = if times_out_early { wait / 2 } else { wait + worker.rng.within(300, 900) * MILLI };
+        let timeout = if times_out_early { wait / 2 } else { wait + worker.rng.between(300, 900) * MILLI };
         let asked = call.asked;
         let ask = call.ask.clone();
         let doubled = matches!(ask, Request::Submit { .. }) && worker.rng.chance_ppm(20_000);
         if doubled {
             // No caller waits for the duplicate. It may arrive much later, and take effect if the original did not.
             call.indefinite = true;
-            let late = worker.rng.within(0, 400) * MILLI;
+            let late = worker.rng.between(0, 400) * MILLI;
             let no_caller = Caller { party: place, attempt: 0 };
             self.send(asked, no_caller, ask.clone(), timeout, delay + late);
         }
@@ -398,7 +399,7 @@ impl World {
             call.asked = hint.filter(|&hint| hint != call.asked).unwrap_or((call.asked + 1) % nodes);
             worker.guess = call.asked;
         }
-        let delay = if hint.is_some() { 0 } else { worker.rng.within(5, 120) * MILLI };
+        let delay = if hint.is_some() { 0 } else { worker.rng.between(5, 120) * MILLI };
         self.attempt(place, delay);
     }
 

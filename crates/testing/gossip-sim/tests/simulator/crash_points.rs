@@ -9,7 +9,7 @@ use gossip_core::mutants::Planted;
 use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::fs::{Failure, SimFs};
 use gossip_sim::reach::RunCoverage;
-use gossip_sim::rng::{Rng, Subject};
+use gossip_sim::subject::Subject;
 use gossip_storage::backend::OpenMode;
 use gossip_storage::{Backend, DataDir, Disk, Identity, Opened, Sizes, StoreError, clear, look, salvage};
 use raft::eraftpb::{Entry, HardState};
@@ -101,11 +101,7 @@ fn run(fs: &SimFs, steps: &[Step]) -> usize {
 }
 
 fn lose_power(fs: &SimFs, seed: u64) {
-    fs.lose_power(
-        &mut Rng::stream(seed, Subject::Disk(0)),
-        FaultSet::of(&Fault::POWER_LOSS),
-        &mut RunCoverage::default(),
-    );
+    fs.lose_power(&mut Subject::Disk(0).stream(seed), FaultSet::of(&Fault::POWER_LOSS), &mut RunCoverage::default());
 }
 
 fn recovered(fs: &SimFs, context: &str) -> Recovered {

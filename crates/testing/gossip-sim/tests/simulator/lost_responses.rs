@@ -8,8 +8,7 @@ use gossip_check::judge::{Options, Validity, Verdict, judge};
 use gossip_sim::faults::options::Level;
 use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
-use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
+use gossip_testkit::rng::Stream;
 
 /// Set `GOSSIP_LOST_RESPONSE_SEEDS` for a longer search.
 fn seeds() -> u64 {
@@ -43,7 +42,7 @@ fn with_room_in_the_log(mut op: Op, is_second: bool) -> Op {
 
 /// The history as a recorder would see it that cannot read the log, and whose network duplicates and loses messages.
 fn damaged(history: &[Op], seed: u64, damage: Damage) -> Vec<Op> {
-    let mut random = SplitMix64::seed_from_u64(seed);
+    let mut random = Stream::new(seed, "lost responses");
     let mut happens = |per_thousand| random.next_u64() % 1_000 < per_thousand;
     let mut replaced: HashMap<usize, Vec<Op>> = HashMap::new();
     for (call, copy) in calls(history).expect("the history is well-formed").iter().zip(1_000_000..) {

@@ -11,9 +11,8 @@ use gossip_check::model::{
     record,
 };
 use gossip_check::wgl::Entry;
+use gossip_testkit::rng::Stream;
 pub(crate) use partitioned::under_partitions;
-use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 use super::{RegisterInput, RegisterOutput};
 
@@ -30,21 +29,6 @@ pub(crate) struct Shape {
     pub(crate) lost: u64,
 }
 
-/// The SplitMix64 generator, which produces the same numbers on every platform.
-#[derive(Debug, Clone)]
-struct Rng(SplitMix64);
-
-impl Rng {
-    fn new(seed: u64) -> Self {
-        Self(SplitMix64::seed_from_u64(seed))
-    }
-
-    /// A number below `n`, which must not be zero.
-    fn below(&mut self, n: u64) -> u64 {
-        self.0.next_u64() % n
-    }
-}
-
 /// The state of a client's current call.
 #[derive(Debug, Clone)]
 enum Phase<I, O> {
@@ -55,7 +39,7 @@ enum Phase<I, O> {
 
 /// A history of one register with reads, writes and compare-and-sets over a small set of values.
 pub(crate) fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
-    let mut rng = Rng::new(shape.seed);
+    let mut rng = Stream::new(shape.seed, "history");
     let mut clients = vec![Phase::Idle; shape.clients];
     let mut state = None;
     let mut entries: Vec<Entry<RegisterInput, RegisterOutput>> = Vec::with_capacity(shape.operations);
@@ -84,7 +68,7 @@ pub(crate) fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput
     entries
 }
 
-fn register_input(rng: &mut Rng) -> RegisterInput {
+fn register_input(rng: &mut Stream) -> RegisterInput {
     let a = rng.below(5) as i64;
     let b = rng.below(5) as i64;
     match rng.below(3) {
@@ -162,7 +146,7 @@ const LEASE_MS: u64 = 100;
 /// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read.
 /// Lost calls are not retried.
 pub(crate) fn shards(shape: &Shape) -> Vec<Op> {
-    let mut rng = Rng::new(shape.seed);
+    let mut rng = Stream::new(shape.seed, "history");
     let mut service = ModelService::default();
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);
 
@@ -228,7 +212,7 @@ struct Client {
 
 impl Client {
     /// Randomly chooses the client's next call, at this position in the history.
-    fn draw(&self, rng: &mut Rng, at: usize) -> (&'static str, Value) {
+    fn draw(&self, rng: &mut Stream, at: usize) -> (&'static str, Value) {
         let shard = shard_name(self.shard);
         let mutation = match (self.held.clone(), rng.below(20)) {
             (_, 0..=3) | (None, 4..=18) => return ("read-shard", Value::map([("run", "r"), ("shard", &shard)])),

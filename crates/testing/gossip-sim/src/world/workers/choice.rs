@@ -40,7 +40,7 @@ impl World {
         if let Some(node) = self.about_to_resume()
             && self.workers[place].rng.chance_ppm(500_000)
         {
-            let (run, shard) = self.workers[place].rng.pick(&self.directory.shards).cloned()?;
+            let (run, shard) = self.workers[place].rng.try_pick(&self.directory.shards).cloned()?;
             return Some(Draft::query(ask_of(Query::Shard { run, shard }), false, node));
         }
 
@@ -81,10 +81,10 @@ impl World {
     fn without_lease(&mut self, place: usize) -> Option<Draft> {
         let fresh_after = self.operations.saturating_sub(FRESH);
         let worker = &mut self.workers[place];
-        let run = worker.rng.pick(&self.directory.runs)?.clone();
-        let target = worker.rng.pick(&self.directory.shards).cloned();
-        let lease_ms = worker.rng.within(self.options.lease_ms.0, self.options.lease_ms.1);
-        let wait = if worker.rng.chance_ppm(350_000) { worker.rng.within(20, 1_500) * MILLI } else { 0 };
+        let run = worker.rng.try_pick(&self.directory.runs)?.clone();
+        let target = worker.rng.try_pick(&self.directory.shards).cloned();
+        let lease_ms = worker.rng.between(self.options.lease_ms.0, self.options.lease_ms.1);
+        let wait = if worker.rng.chance_ppm(350_000) { worker.rng.between(20, 1_500) * MILLI } else { 0 };
         let name = worker.name.clone();
         let acquire = |shard| Op::Acquire { shard, worker: name.clone(), lease_ms };
 
@@ -102,7 +102,7 @@ impl World {
             3 => worker.replay(fresh_after),
             4 => worker.reuse_op_id(fresh_after),
             5 => {
-                let (run, shard) = worker.rng.pick(&self.directory.parked).cloned()?;
+                let (run, shard) = worker.rng.try_pick(&self.directory.parked).cloned()?;
                 let command = worker.command(&run, Op::Unpark { shard });
                 Some(Draft::submit(command, 0))
             }
@@ -168,7 +168,7 @@ impl World {
     fn zombie_write(&mut self, place: usize) -> Option<Draft> {
         let worker = &mut self.workers[place];
         let past: Vec<Lease> = worker.past.iter().cloned().collect();
-        let lease = worker.rng.pick(&past)?.clone();
+        let lease = worker.rng.try_pick(&past)?.clone();
         let op = worker.under_lease(&lease, self.options.lease_ms);
         let command = worker.command(&lease.run, op);
         self.reach.event(Rare::ZombieWrite);
@@ -188,7 +188,7 @@ impl Worker {
     /// A random operation under a lease.
     fn under_lease(&mut self, held: &Lease, lengths: (u64, u64)) -> Op {
         let lease = held.token.clone();
-        let lease_ms = self.rng.within(lengths.0, lengths.1);
+        let lease_ms = self.rng.between(lengths.0, lengths.1);
 
         match self.rng.weighted(&[34, 16, 12, 8, 3, 6, 8, 3, 3, 3]) {
             0 => Op::Checkpoint { lease, cursor: self.next_cursor(held) },
@@ -256,7 +256,7 @@ impl Worker {
     /// Between one and three split points after the cursor.
     fn cuts(&mut self, held: &Lease) -> Vec<Box<[u8]>> {
         let (from, end) = self.rest(held);
-        let count = self.rng.within(1, 3);
+        let count = self.rng.between(1, 3);
         let left = u64::from(end.saturating_sub(from)).max(2);
         let mut cuts: Vec<u32> = (0..count).map(|_| from + 1 + self.rng.below(left - 1) as u32).collect();
         cuts.sort_unstable();

@@ -4,10 +4,11 @@
 //! Otherwise an expiry or another request would hide a queue that is stuck.
 
 use gossip_core::coordination::{Command, Op, Query, Range, RunId, ShardSpec};
+use gossip_testkit::rng::Stream;
 
 use super::learn::key;
 use super::{Draft, ask_of, script};
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::time::{MILLI, SECOND};
 use crate::world::World;
 
@@ -26,7 +27,7 @@ fn shards() -> [ShardSpec; 2] {
 }
 
 /// Alternately creates the run and registers its shards. Repeating either is rejected without side effects.
-pub(in crate::world) fn contended_run_setup(rng: &mut Rng, step: u64) -> Command {
+pub(in crate::world) fn contended_run_setup(rng: &mut Stream, step: u64) -> Command {
     let op = if step.is_multiple_of(2) {
         Op::CreateRun { metadata: Vec::new() }
     } else {
@@ -36,10 +37,10 @@ pub(in crate::world) fn contended_run_setup(rng: &mut Rng, step: u64) -> Command
 }
 
 /// A registration of 144 to 320 KiB. It goes through the log, and is rejected because its run does not exist.
-pub(in crate::world) fn large_write(rng: &mut Rng) -> Command {
+pub(in crate::world) fn large_write(rng: &mut Stream) -> Command {
     let spec =
         |n| ShardSpec { metadata: vec![0; 16 << 10], ..script::spec(&format!("s{n}"), Range::new(key(n), key(n + 1))) };
-    let shards = (1..=rng.within(9, 20) as u32).map(spec).collect();
+    let shards = (1..=rng.between(9, 20) as u32).map(spec).collect();
     let run = RunId::parse("run", "absent").expect("a valid name");
     script::command(rng, &run, Op::RegisterShards { shards, start: true })
 }
@@ -48,7 +49,7 @@ impl World {
     /// A worker contends from the end of its ordinary steps until the final phase.
     pub(super) fn is_contender(&self, place: usize) -> bool {
         let is_free = self.workers[place].steps == 0 || self.liveness.is_active();
-        let contenders = || Rng::stream(self.options.seed, Subject::Contenders).within(2, 5) as usize;
+        let contenders = || Subject::Contenders.stream(self.options.seed).between(2, 5) as usize;
         self.options.liveness && self.finish.is_none() && is_free && place + contenders() >= self.options.workers
     }
 
@@ -61,7 +62,7 @@ impl World {
         let (name, rng) = (worker.name.clone(), &mut worker.rng);
         let lease_ms = rng.duration(1_000, 4);
         let wait = rng.duration(SECOND, 4);
-        let shard = rng.pick(&shards())?.shard.clone();
+        let shard = rng.try_pick(&shards())?.shard.clone();
         let stays_away = held.is_some() && rng.chance_ppm(300_000);
         worker.rest = Some(if stays_away { rng.duration(3 * SECOND, 1) } else { rng.duration(10 * MILLI, 7) });
         let (op, wait) = match (held, rng.below(10)) {

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use gossip_core::coordination::limits::{MAX_CURSOR_TOKEN, OP_LOG_PER_SHARD};
 use gossip_core::coordination::{Answer, Command, Cursor, Op, RunId, ShardId};
 use gossip_core::time::Time;
+use gossip_testkit::rng::Stream;
 
 use super::learn::key;
 use super::{Draft, Lease, Worker, script};
 use crate::faults::options::EvictionBy;
-use crate::rng::Rng;
 use crate::world::World;
 use crate::world::queue::MILLI;
 
@@ -64,7 +64,7 @@ impl Eviction {
     }
 
     /// Chooses the commands to resend.
-    fn plan(&self, rng: &mut Rng) -> VecDeque<usize> {
+    fn plan(&self, rng: &mut Stream) -> VecDeque<usize> {
         let count = self.wrote.len();
         let edge = count - OP_LOG_PER_SHARD.min(count);
         match self.kind {
@@ -72,9 +72,9 @@ impl Eviction {
                 let harmless = |at: &usize| matches!(self.wrote[*at].0.op, Op::Checkpoint { .. });
                 let old = 0..edge;
                 let new = count.saturating_sub(OP_LOG_PER_SHARD - SLACK)..count;
-                let some = |places: std::ops::Range<usize>, rng: &mut Rng| {
+                let some = |places: std::ops::Range<usize>, rng: &mut Stream| {
                     let fit: Vec<usize> = places.filter(harmless).collect();
-                    (0..3).filter_map(|_| rng.pick(&fit).copied()).collect::<Vec<_>>()
+                    (0..3).filter_map(|_| rng.try_pick(&fit).copied()).collect::<Vec<_>>()
                 };
                 [some(new, rng), some(old, rng)].concat().into()
             }
@@ -106,7 +106,7 @@ impl World {
     fn continue_eviction(&mut self, place: usize, eviction: &mut Eviction) -> Option<Draft> {
         let worker = &mut self.workers[place];
         // Use short delays, so that the worker finishes in time.
-        worker.rest = Some(worker.rng.within(0, 3 * MILLI));
+        worker.rest = Some(worker.rng.between(0, 3 * MILLI));
 
         if !std::mem::replace(&mut eviction.created, true) {
             let (creation, target) = script::single_shard_run(&mut worker.rng, &worker.name);
@@ -127,7 +127,7 @@ impl World {
 
         let (run, shard) = match &eviction.target {
             Some(target) => target.clone(),
-            None => worker.rng.pick(&self.directory.shards)?.clone(),
+            None => worker.rng.try_pick(&self.directory.shards)?.clone(),
         };
         let held = worker.held.iter().find(|lease| lease.token.shard == shard).cloned();
         let op = match held {

@@ -91,7 +91,7 @@ impl Worker {
         if creation && !there && command.run.as_str().starts_with(['r', 'y']) {
             self.intents.push_front(command.clone());
             self.steps = self.steps.saturating_add(1);
-            self.rest = Some(self.rng.within(5, 60) * MILLI);
+            self.rest = Some(self.rng.between(5, 60) * MILLI);
         }
     }
 

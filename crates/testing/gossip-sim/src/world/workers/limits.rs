@@ -8,7 +8,7 @@ use gossip_core::level::Level;
 use super::Draft;
 use crate::faults::options::Builds;
 use crate::reach::Event;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::world::World;
 use crate::world::request::{Failure, Reply};
 
@@ -21,7 +21,7 @@ const LIMITS: [Option<u32>; 8] = [None, None, Some(0), Some(1), Some(1), Some(2)
 
 impl World {
     fn uses_limits(&self) -> bool {
-        self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Limits).chance_ppm(SEEDS)
+        self.options.builds != Builds::Old && Subject::Limits.stream(self.options.seed).chance_ppm(SEEDS)
     }
 
     /// Sometimes replaces a worker's step with an operator's request.
@@ -33,13 +33,13 @@ impl World {
         }
         let (run, op) = match worker.rng.weighted(&[5, 1, 1, 5]) {
             0 => {
-                let limit = *worker.rng.pick(&LIMITS)?;
-                (worker.rng.pick(&self.directory.runs)?.clone(), Op::SetRunLimit { limit })
+                let limit = *worker.rng.try_pick(&LIMITS)?;
+                (worker.rng.try_pick(&self.directory.runs)?.clone(), Op::SetRunLimit { limit })
             }
             kind @ (1 | 2) => {
                 // Skipping a shard that is not parked must be rejected.
                 let shards = if kind == 1 { &self.directory.parked } else { &self.directory.shards };
-                let (run, shard) = worker.rng.pick(shards)?.clone();
+                let (run, shard) = worker.rng.try_pick(shards)?.clone();
                 (run, Op::Skip { shard })
             }
             _ => {

@@ -4,10 +4,11 @@
 //! The history does not record them: the ledger compares each entry with the model.
 
 use gossip_core::coordination::{Answer, Command, Cursor, Item, LeaseRef, Op, QuotaChange, RunId, ShardId, TenantId};
+use gossip_testkit::rng::Stream;
 
 use super::{Draft, Worker};
 use crate::faults::options::Builds;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::time::MILLI;
 use crate::world::World;
 
@@ -30,7 +31,7 @@ pub(in crate::world) fn lock_name(shard: &ShardId) -> Option<Item> {
     NAMES.into_iter().map(|name| Item(name.into())).find(|name| name.shard() == *shard)
 }
 
-fn name(rng: &mut Rng) -> Item {
+fn name(rng: &mut Stream) -> Item {
     Item(NAMES[rng.index(NAMES.len())].into())
 }
 
@@ -68,7 +69,7 @@ impl Worker {
             6 => Op::SetRunRetention { retention_ms: Some(1_000) },
             7 => Op::CancelRun { reason: "enough".into() },
             8 => {
-                let bytes = rng.pick(&QUOTAS).copied();
+                let bytes = rng.try_pick(&QUOTAS).copied();
                 Op::SetQuotas(QuotaChange { is_for_tenant: true, cluster_bytes: None, bytes, shards: None, runs: None })
             }
             9 => Op::CompleteRun,
@@ -96,12 +97,12 @@ impl World {
     /// Sometimes replaces a worker's step with a request in this tenant.
     pub(super) fn pool_request(&mut self, place: usize) -> Option<Draft> {
         let is_enabled =
-            self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Pools).chance_ppm(SEEDS);
+            self.options.builds != Builds::Old && Subject::Pools.stream(self.options.seed).chance_ppm(SEEDS);
         let worker = &mut self.workers[place];
         if !is_enabled || !worker.rng.chance_ppm(STEPS) {
             return None;
         }
-        let lease_ms = worker.rng.within(100, 800);
+        let lease_ms = worker.rng.between(100, 800);
         let write = if worker.rng.chance_ppm(400_000) { worker.write_in_pool_tenant(lease_ms) } else { None };
         let (run, op) = match write {
             Some(write) => write,
@@ -112,7 +113,7 @@ impl World {
             None => (run("pool"), worker.pool_op(lease_ms)),
         };
         let waits = matches!(op, Op::Lock { .. } | Op::Claim { .. }) && worker.rng.chance_ppm(600_000);
-        let wait = if waits { worker.rng.within(50, 600) * MILLI } else { 0 };
+        let wait = if waits { worker.rng.between(50, 600) * MILLI } else { 0 };
         let tenant = TenantId::parse("tenant", TENANT).expect("a valid name");
         Some(Draft::submit(Command { tenant, run, op_id: worker.op_id(), op }, wait))
     }

@@ -25,7 +25,7 @@ use crate::faults::options::Options;
 use crate::fs::{self, SimFs};
 use crate::invariants::{Rule, Violation};
 use crate::reach::RunCoverage;
-use crate::rng::{Rng, Subject};
+use crate::subject::Subject;
 use crate::world::World;
 use crate::world::queue::MILLI;
 
@@ -111,7 +111,7 @@ impl World {
         let longest = if is_finishing { 2 * MILLI } else { self.options.fault_phase / 30 };
         let has_faults = !is_finishing && self.options.faults.has(Fault::LostTail);
         let worker = &mut self.workers[place];
-        worker.rest = Some(worker.rng.within(0, longest));
+        worker.rest = Some(worker.rng.between(0, longest));
         let [crashes, loses_power, fails] = [(); 3].map(|()| has_faults && worker.rng.chance_ppm(FAULT_PPM));
         if crashes {
             scanner = Scanner::default();
@@ -144,7 +144,7 @@ impl World {
         let worker = &mut self.workers[place];
         let (state, command) = match std::mem::take(&mut scanner.state) {
             State::Claiming => {
-                let lease_ms = worker.rng.within(self.options.lease_ms.0, self.options.lease_ms.1);
+                let lease_ms = worker.rng.between(self.options.lease_ms.0, self.options.lease_ms.1);
                 let claim = Op::Claim { worker: worker.name.clone(), lease_ms };
                 (State::Claiming, Some(worker.command(&run_name(), claim)))
             }
@@ -188,7 +188,7 @@ impl World {
     fn scanner_succeeded(&mut self, place: usize, scanner: &mut Scanner, answer: &Answer) {
         scanner.state = match (std::mem::take(&mut scanner.state), answer, &scanner.committer) {
             (State::Claiming, Answer::Granted(grant), Some(committer)) => {
-                let rng = Rng::stream(self.workers[place].rng.bits(), Subject::Worker(place as u32));
+                let rng = Subject::Worker(place as u32).stream(self.workers[place].rng.next_u64());
                 let misorders = self.planted.is(Mutant::ScanWalksByNames);
                 State::Scanning(ShardScan::new(Rc::clone(committer), Grant::clone(grant), rng, misorders))
             }

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use gossip_core::coordination::limits::{MAX_KEY, MAX_METADATA};
 use gossip_core::coordination::{Command, Op, OpId, Range, RunId, ShardId, ShardSpec, WorkerId};
+use gossip_testkit::rng::Stream;
 
 use super::learn::{key, run_name, span};
 use super::tenant_of;
 use crate::faults::options::Options;
-use crate::rng::Rng;
 
-pub(super) fn command(rng: &mut Rng, run: &RunId, op: Op) -> Command {
+pub(super) fn command(rng: &mut Stream, run: &RunId, op: Op) -> Command {
     Command { tenant: tenant_of(run), run: run.clone(), op_id: OpId(rng.wide()), op }
 }
 
@@ -20,7 +20,7 @@ pub(super) fn spec(name: &str, range: Range) -> ShardSpec {
 }
 
 /// The commands that create this worker's runs.
-pub(super) fn creation(options: &Options, place: usize, rng: &mut Rng) -> VecDeque<Command> {
+pub(super) fn creation(options: &Options, place: usize, rng: &mut Stream) -> VecDeque<Command> {
     let mut commands = VecDeque::new();
     for number in (0..options.runs).filter(|number| number % options.workers == place) {
         let run = run_name(number);
@@ -32,7 +32,7 @@ pub(super) fn creation(options: &Options, place: usize, rng: &mut Rng) -> VecDeq
 }
 
 /// The operations that register these shards and start the run, in one call or in several.
-pub(super) fn registration(rng: &mut Rng, mut shards: Vec<ShardSpec>) -> Vec<Op> {
+pub(super) fn registration(rng: &mut Stream, mut shards: Vec<ShardSpec>) -> Vec<Op> {
     if !rng.chance_ppm(300_000) {
         return vec![Op::RegisterShards { shards, start: true }];
     }
@@ -42,8 +42,8 @@ pub(super) fn registration(rng: &mut Rng, mut shards: Vec<ShardSpec>) -> Vec<Op>
 }
 
 /// Root shards that span the whole key space, sometimes with gaps.
-pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
-    let count = rng.within(1, most);
+pub(super) fn roots(rng: &mut Stream, run: &RunId, most: u64) -> Vec<ShardSpec> {
+    let count = rng.between(1, most);
     let cut = |place: u64| {
         if place == 0 || place == count { Box::default() } else { key((place * (1 << 24) / count) as u32) }
     };
@@ -53,7 +53,7 @@ pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
 }
 
 /// The commands that create a side run with one shard, for one worker.
-pub(super) fn single_shard_run(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Command>, (RunId, ShardId)) {
+pub(super) fn single_shard_run(rng: &mut Stream, worker: &WorkerId) -> (VecDeque<Command>, (RunId, ShardId)) {
     let run = RunId::parse("run", &format!("y{worker}")).expect("a valid name");
     let only = spec(&format!("{run}-a"), Range::new([], []));
     let shard = only.shard.clone();
@@ -62,7 +62,7 @@ pub(super) fn single_shard_run(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Co
 }
 
 /// The commands of a side run, which may stop early.
-pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDeque<Command> {
+pub(super) fn side_run(rng: &mut Stream, worker: &WorkerId, number: u64) -> VecDeque<Command> {
     let run = RunId::parse("run", &format!("x{worker}-{number}")).expect("a valid name");
     let half = key(1 << 23);
     let left = Range::new([], half.clone());
@@ -103,11 +103,11 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
 
     let mut commands: VecDeque<Command> = ops.into_iter().map(|op| command(rng, &run, op)).collect();
     if rng.chance_ppm(300_000) {
-        commands.truncate(rng.within(3, 15) as usize);
+        commands.truncate(rng.between(3, 15) as usize);
     }
 
     // Some commands are sent twice in a row.
-    if let Some(again) = rng.pick(commands.make_contiguous()).cloned() {
+    if let Some(again) = rng.try_pick(commands.make_contiguous()).cloned() {
         let at = commands.iter().position(|known| *known == again).unwrap_or(0);
         commands.insert(at + 1, again);
     }
@@ -120,7 +120,7 @@ pub(super) fn no_shard() -> ShardId {
 }
 
 /// An invalid list of roots: empty, or with a malformed one.
-pub(super) fn invalid_roots(rng: &mut Rng) -> Vec<ShardSpec> {
+pub(super) fn invalid_roots(rng: &mut Stream) -> Vec<ShardSpec> {
     let good = spec("odd-0", Range::new(key(1), key(2)));
     let odd = match rng.below(5) {
         0 => return Vec::new(),

@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 
 use gossip_core::coordination::{Command, LeaseRef, Op, RunId, WorkerId};
+use gossip_testkit::rng::Stream;
 
 use super::Worker;
 use super::script::{command, registration, roots};
-use crate::rng::Rng;
 
 /// The name prefix of throwaway runs.
 pub(super) const INITIAL: char = 'd';
@@ -27,7 +27,7 @@ pub(super) fn run_name(worker: &WorkerId, step: u32) -> RunId {
 }
 
 /// The commands of a throwaway run, from creation to deletion.
-pub(super) fn commands(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Command> {
+pub(super) fn commands(rng: &mut Stream, worker: &WorkerId, run: &RunId) -> VecDeque<Command> {
     let shards = roots(rng, run, 2);
     let acquire =
         |at: usize| Op::Acquire { shard: shards[at].shard.clone(), worker: worker.clone(), lease_ms: LEASE_MS };

@@ -7,8 +7,9 @@
 use gossip_check::faults::Fault;
 use gossip_check::history::{Op, OpType, Process, Value, number};
 use gossip_check::model::{Answer, Cursor, Grant, LeaseId, Mutation, Range, Root, Write};
+use gossip_testkit::rng::Stream;
 
-use super::{ModelService, Rng, invocation, key, shard_name};
+use super::{ModelService, invocation, key, shard_name};
 
 const WORKERS: usize = 10;
 const ROOTS: usize = 12;
@@ -25,7 +26,7 @@ struct Worker {
 }
 
 struct Generator {
-    rng: Rng,
+    rng: Stream,
     model: ModelService,
     ops: Vec<Op>,
     time: i64,
@@ -36,7 +37,7 @@ struct Generator {
 /// A correct history with at least this many calls, all in one run whose number of shards keeps growing.
 pub(crate) fn under_partitions(seed: u64, calls: usize) -> Vec<Op> {
     let mut generator = Generator {
-        rng: Rng::new(seed),
+        rng: Stream::new(seed, "history"),
         model: ModelService::default(),
         ops: Vec::new(),
         time: 0,

@@ -11,9 +11,9 @@ use gossip_core::coordination::answer::Grant;
 use gossip_core::coordination::{Cursor, LeaseRef, Op};
 use gossip_scan::cluster::commit::{Committer, Granted, Lease, Stop};
 use gossip_scan::item::{Item, Key};
+use gossip_testkit::rng::Stream;
 
 use super::super::learn::key;
-use crate::rng::Rng;
 
 /// The files are numbered from 1 to this value.
 pub(super) const FILES: u32 = 60;
@@ -41,7 +41,7 @@ impl fmt::Debug for ShardScan {
 
 impl ShardScan {
     /// `misorders` plants a bug: the source lists two files in the wrong order.
-    pub(super) fn new(committer: Rc<Committer>, grant: Grant, rng: Rng, misorders: bool) -> Self {
+    pub(super) fn new(committer: Rc<Committer>, grant: Grant, rng: Stream, misorders: bool) -> Self {
         let lease = Rc::new(SimLease { grant, request: RefCell::default(), is_accepted: Cell::default() });
         let future = Box::pin(scan(committer, Rc::clone(&lease), rng, misorders));
         ShardScan { lease, future }
@@ -60,7 +60,7 @@ impl ShardScan {
     }
 }
 
-async fn scan(committer: Rc<Committer>, lease: Rc<SimLease>, mut rng: Rng, misorders: bool) -> Result<(), Stop> {
+async fn scan(committer: Rc<Committer>, lease: Rc<SimLease>, mut rng: Stream, misorders: bool) -> Result<(), Stop> {
     let (mut writer, mut remaining) = committer.resume(&*lease)?;
     let file_key = |file: u32| Key(key(file).to_vec());
     let mut files: Vec<u32> = (1..=FILES).collect();
@@ -75,7 +75,7 @@ async fn scan(committer: Rc<Committer>, lease: Rc<SimLease>, mut rng: Rng, misor
         let item = Item { bytes: rng.below(1_000), ..Item::new(file_key(file)) };
         if writer.push(item, rng.chance_ppm(330_000)).await? {
             if file < FILES && rng.chance_ppm(300_000) {
-                let cut = rng.within(u64::from(file) + 1, u64::from(FILES)) as u32;
+                let cut = rng.between(u64::from(file) + 1, u64::from(FILES)) as u32;
                 writer.split(&mut remaining, file_key(cut)).await?;
             }
             yield_now().await;
