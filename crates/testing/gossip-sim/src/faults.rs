@@ -6,6 +6,8 @@ pub mod schedule;
 pub mod slow_network;
 pub mod triggered;
 
+use crate::fs::Loss;
+
 macro_rules! faults {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
         /// A kind of fault. Its name appears in traces, coverage tables and `--omit`.
@@ -123,9 +125,16 @@ impl Fault {
         Fault::DistantLinks,
         Fault::LostEntries,
     ];
+}
 
-    /// What a power loss may do to unsynced data.
-    pub const POWER_LOSS: [Fault; 3] = [Fault::LostTail, Fault::TornTail, Fault::ReorderedTail];
+impl From<Loss> for Fault {
+    fn from(loss: Loss) -> Fault {
+        match loss {
+            Loss::Tail => Fault::LostTail,
+            Loss::Torn => Fault::TornTail,
+            Loss::Reordered => Fault::ReorderedTail,
+        }
+    }
 }
 
 /// A set of fault kinds.
@@ -169,6 +178,11 @@ impl FaultSet {
     /// The union.
     pub fn or(self, other: FaultSet) -> Self {
         FaultSet(self.0 | other.0)
+    }
+
+    /// What a power loss may do to unsynced data under these faults.
+    pub fn losses(self) -> Vec<Loss> {
+        Loss::ALL.into_iter().filter(|loss| self.has(Fault::from(*loss))).collect()
     }
 
     /// The kinds in the set, in the order of [`Fault::ALL`].

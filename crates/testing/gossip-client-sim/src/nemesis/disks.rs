@@ -1,9 +1,6 @@
-//! Power loss, corruption, full disks and I/O errors, on the disks of `gossip-sim`.
+//! Power loss, corruption, full disks and I/O errors, on simulated disks.
 
-use gossip_sim::faults::{Fault, FaultSet};
-use gossip_sim::fs::Failure;
-use gossip_sim::reach::RunCoverage;
-use gossip_sim::subject::Subject;
+use gossip_sim::fs::{Failure, Loss};
 use gossip_testkit::rng::Stream;
 
 use crate::world::nodes::{self, Node};
@@ -13,8 +10,11 @@ use crate::world::time::{Millis, TICK, sleep, wait_for};
 /// How long a node may run on a bad disk before the operator replaces it.
 const TIME_TO_FAIL: Millis = 500;
 
+/// The purpose of the streams that decide what a fault does to a disk.
+const DISK_STREAM: u64 = 5;
+
 fn disk_random() -> Stream {
-    Subject::Disk(0).stream(bits())
+    Stream::numbered(bits(), DISK_STREAM, 0)
 }
 
 /// A write and its sync are one step of a task. So the disks stop a few operations ahead, which may be inside a write.
@@ -28,10 +28,9 @@ pub(super) async fn interrupt_writes(hit: &[usize]) {
 
 pub(super) async fn lose_power(hit: &[usize]) {
     interrupt_writes(hit).await;
-    let faults = FaultSet::of(&Fault::POWER_LOSS);
     for &node in hit {
         nodes::kill(node);
-        nodes::with(node, |node| node.disk.lose_power(&mut disk_random(), faults, &mut RunCoverage::default()));
+        nodes::with(node, |node| node.disk.lose_power(&mut disk_random(), &Loss::ALL));
     }
 }
 

@@ -6,9 +6,7 @@ use gossip_core::consensus::{Group, Members, Persist, Recovered, SnapshotRecord}
 use gossip_core::coordination::State;
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
-use gossip_sim::faults::{Fault, FaultSet};
-use gossip_sim::fs::{Failure, SimFs};
-use gossip_sim::reach::RunCoverage;
+use gossip_sim::fs::{Failure, Loss, SimFs};
 use gossip_sim::subject::Subject;
 use gossip_storage::backend::OpenMode;
 use gossip_storage::{Backend, DataDir, Disk, Identity, Opened, Sizes, StoreError, clear, look, salvage};
@@ -101,7 +99,7 @@ fn run(fs: &SimFs, steps: &[Step]) -> usize {
 }
 
 fn lose_power(fs: &SimFs, seed: u64) {
-    fs.lose_power(&mut Subject::Disk(0).stream(seed), FaultSet::of(&Fault::POWER_LOSS), &mut RunCoverage::default());
+    fs.lose_power(&mut Subject::Disk(0).stream(seed), &Loss::ALL);
 }
 
 fn recovered(fs: &SimFs, context: &str) -> Recovered {

@@ -4,10 +4,9 @@
 use gossip_core::consensus::Recovered;
 
 use super::Disk;
-use crate::faults::{Fault, FaultSet};
-use crate::fs::SimFs;
+use crate::faults::Fault;
+use crate::fs::{Loss, SimFs};
 use crate::invariants::{Checked, Rule, Violation, ensure};
-use crate::reach::RunCoverage;
 
 impl Disk {
     /// Checks recovery from a power loss if the last batch removed entries.
@@ -51,7 +50,7 @@ impl Disk {
     fn check_power_loss(&mut self) -> Result<(SimFs, Recovered), Violation> {
         let fs = self.fs.copy();
         fs.set_full(false);
-        fs.lose_power(&mut self.check_rng, FaultSet::of(&Fault::POWER_LOSS), &mut RunCoverage::default());
+        fs.lose_power(&mut self.check_rng, &Loss::ALL);
         let refused =
             |why| Violation::new(Rule::Stopped, format!("fails to start although its disk is healthy: {why}"));
         let recovered = self.open(&fs).map_err(refused)?.recovered;

@@ -3,6 +3,7 @@
 //! A scanner may crash between any two steps. The file server may fail a write, or lose power in the middle of one.
 //! In the end, the pages reachable from the shards' cursors must contain each file once (invariant S9).
 
+mod file_server;
 mod shard;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use gossip_scan::cluster::commit::{Committer, Stop};
 use gossip_scan::cluster::{ClusterError, committed_pages};
 use gossip_scan::store::{self, PageStore, StoreLocation};
 
+use self::file_server::FileServer;
 use self::shard::{FILES, ShardScan, Step};
 use super::learn::key;
 use super::{Draft, Failure, Reply, Worker, tenant_of};
@@ -24,7 +26,6 @@ use crate::faults::Fault;
 use crate::faults::options::Options;
 use crate::fs::{self, SimFs};
 use crate::invariants::{Rule, Violation};
-use crate::reach::RunCoverage;
 use crate::subject::Subject;
 use crate::world::World;
 use crate::world::queue::MILLI;
@@ -55,7 +56,7 @@ pub(in crate::world) struct Folder {
 impl Folder {
     fn open(&self) -> std::io::Result<PageStore> {
         PageStore::new(StoreLocation::Folder(store::Folder::new(
-            Arc::new(self.fs.clone()),
+            Arc::new(FileServer(self.fs.clone())),
             "/results/scan/pages".into(),
         )))
     }
@@ -132,7 +133,7 @@ impl World {
 
     fn cut_file_server_power(&mut self, place: usize) {
         // This power loss must not count as a fault of a node's disk.
-        self.folder.fs.lose_power(&mut self.workers[place].rng, self.options.faults, &mut RunCoverage::default());
+        self.folder.fs.lose_power(&mut self.workers[place].rng, &self.options.faults.losses());
     }
 
     fn step_scanner(&mut self, place: usize, scanner: &mut Scanner) -> Option<Command> {

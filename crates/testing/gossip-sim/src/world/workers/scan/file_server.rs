@@ -6,7 +6,10 @@ use std::path::Path;
 use gossip_scan::store::{FileSystem, NewFile};
 use gossip_storage::backend::{Backend, File, OpenMode};
 
-use super::SimFs;
+use crate::fs::SimFs;
+
+#[derive(Debug)]
+pub(super) struct FileServer(pub(super) SimFs);
 
 struct Written(Box<dyn File>);
 
@@ -16,40 +19,40 @@ impl NewFile for Written {
     }
 }
 
-impl FileSystem for SimFs {
+impl FileSystem for FileServer {
     fn create_dir(&self, path: &Path, _mode: u32) -> io::Result<()> {
-        Backend::create_dir(self, path)
+        self.0.create_dir(path)
     }
 
     fn create(&self, path: &Path, content: &[u8]) -> io::Result<Box<dyn NewFile>> {
-        let file = self.open(path, OpenMode::New)?;
+        let file = self.0.open(path, OpenMode::New)?;
         file.write_at(content, 0)?;
         Ok(Box::new(Written(file)))
     }
 
     fn read(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-        let mut content = Backend::read(self, path)?;
+        let mut content = self.0.read(path)?;
         content.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         Ok(content)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        Ok(Backend::list(self, path)?.iter().map(|name| name.to_string_lossy().into_owned()).collect())
+        Ok(self.0.list(path)?.iter().map(|name| name.to_string_lossy().into_owned()).collect())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        Backend::rename(self, from, to)
+        self.0.rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        Backend::remove(self, path)
+        self.0.remove(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        Backend::sync_dir(self, path)
+        self.0.sync_dir(path)
     }
 
     fn random(&self) -> u64 {
-        Backend::random(self)
+        self.0.random()
     }
 }
