@@ -47,6 +47,9 @@ fn a_crate_depends_only_on_the_crates_below_it() {
         // Only the Maelstrom node, which is a default feature, brings test crates into the programs' package.
         ("gossip-worker --no-default-features", &format!("{server} server client ctl")),
         ("gossip-worker", &format!("{server} server client ctl edn maelstrom")),
+        // The tiers share the test kit, and depend on no other tier.
+        ("gossip-testkit", "check client core edn proto storage tls"),
+        ("gossip-release", "check client common core edn flags git-hash proto storage testkit tls"),
         ("gossip-sim", "check client core edn flags git-hash proto scan storage testkit tls"),
     ] {
         let all = dependencies(package);

@@ -6,7 +6,7 @@ pub mod schedule;
 pub mod slow_network;
 pub mod triggered;
 
-use crate::fs::Loss;
+use gossip_testkit::disk::Loss;
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {

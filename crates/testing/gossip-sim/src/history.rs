@@ -6,8 +6,8 @@ use gossip_check::history::{Op as Line, OpType, Process, Value};
 use gossip_check::model;
 use gossip_core::consensus::Decided;
 use gossip_core::coordination::{Answer, Command, RunId, RunStatus, ShardView};
+use gossip_testkit::convert::{answer, in_history, request, shard};
 
-use crate::convert::{answer, in_history, request, shard};
 use crate::invariants::Effect;
 use crate::time::Nanos;
 

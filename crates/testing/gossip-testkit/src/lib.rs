@@ -2,10 +2,14 @@
 //!
 //! * A seed selects a run: [`rng`], the faults of a [`schedule`], a [`workload`] and the nodes' [`tuning`].
 //! * Clients make [`calls`] and test the [`contract`], and the tier keeps a [`record`] of them.
+//! * The simulators share a [`disk`], the check of what is [`durable`], and the way to [`convert`] the core's types.
 //! * The planted bugs, or [`mutants`], show that the tiers can fail.
 
 pub mod calls;
 pub mod contract;
+pub mod convert;
+pub mod disk;
+pub mod durable;
 pub mod exit;
 pub mod mutants;
 pub mod quiet;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_check::history::{self, Op as Line, OpType, Process, Value};
 use gossip_check::model::Request;
 use gossip_core::coordination::{Answer, Command, Op, OpId};
-use gossip_sim::convert;
 use gossip_testkit::calls::values;
+use gossip_testkit::convert;
 
 use super::evidence::Evidence;
 use super::outages::Conditions;

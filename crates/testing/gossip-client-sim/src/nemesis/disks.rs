@@ -1,6 +1,6 @@
 //! Power loss, corruption, full disks and I/O errors, on simulated disks.
 
-use gossip_sim::fs::{Failure, Loss};
+use gossip_testkit::disk::{Failure, Loss};
 use gossip_testkit::rng::Stream;
 
 use crate::world::nodes::{self, Node};

@@ -6,9 +6,9 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use gossip_core::mutants::Planted;
-use gossip_sim::durable::Durable;
-use gossip_sim::fs::SimFs;
 use gossip_storage::{DataDir, Disk, Sizes, StoreError, look};
+use gossip_testkit::disk::SimFs;
+use gossip_testkit::durable::Durable;
 
 use super::findings::{Checked, count, ensure};
 use super::rules::Rule;

@@ -7,10 +7,10 @@ use gossip_check::model::{self, Expected, Id, Logged, Moment, Quotas, Response, 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::OP_LOG_PER_SHARD;
 use gossip_core::coordination::{Answer, Command, Op, OpId, Query, Rejection, RunId, Stamp, State, TenantQuery, View};
+use gossip_testkit::convert;
 
 use super::records::{agree, broken, compare, compare_load, compare_quotas, compare_totals, moment};
 use super::{Checked, Rule, Violation, ensure};
-use crate::convert;
 
 type Outcome = Result<Answer, Rejection>;
 

@@ -8,9 +8,9 @@ use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::{Amounts, PoolMember, PoolView, ShardView};
 use gossip_core::coordination::limits::MAX_PAGE;
 use gossip_core::coordination::{Query, RunId, State, TenantId, TenantQuery, View, WorkerId};
+use gossip_testkit::convert;
 
 use super::{Checked, Rule, Violation, ensure};
-use crate::convert;
 
 fn rule(id: Invariant) -> Rule {
     match id {

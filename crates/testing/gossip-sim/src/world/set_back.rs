@@ -4,12 +4,12 @@
 
 use gossip_core::consensus::NodeId;
 use gossip_core::starts::Starts;
+use gossip_testkit::disk::SimFs;
 
 use super::excuses::Excuse;
 use super::queue::{MILLI, Nanos};
 use super::{Event, World};
 use crate::faults::Fault;
-use crate::fs::SimFs;
 use crate::invariants::{Rule, Violation};
 use crate::subject::Subject;
 

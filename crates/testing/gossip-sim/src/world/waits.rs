@@ -7,6 +7,7 @@ use gossip_check::model;
 use gossip_core::consensus::{Status, Token};
 use gossip_core::coordination::{Command, Op, Rejection};
 use gossip_core::time::Time;
+use gossip_testkit::convert;
 use gossip_testkit::rng::Stream;
 
 use super::availability::Delay;
@@ -14,7 +15,6 @@ use super::excuses::Excuse;
 use super::queue::Nanos;
 use super::request::Reply;
 use super::{Event, World};
-use crate::convert;
 use crate::faults::Fault;
 use crate::invariants::{Rule, Violation};
 use crate::subject::Subject;

@@ -6,10 +6,10 @@ use gossip_core::consensus::{Group, Members, Persist, Recovered, SnapshotRecord}
 use gossip_core::coordination::State;
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
-use gossip_sim::fs::{Failure, Loss, SimFs};
 use gossip_sim::subject::Subject;
 use gossip_storage::backend::OpenMode;
 use gossip_storage::{Backend, DataDir, Disk, Identity, Opened, Sizes, StoreError, clear, look, salvage};
+use gossip_testkit::disk::{Failure, Loss, SimFs};
 use raft::eraftpb::{Entry, HardState};
 
 /// The number of random outcomes tried for each power loss.

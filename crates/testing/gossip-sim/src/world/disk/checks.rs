@@ -2,10 +2,10 @@
 //! A wrong write is thus found even if the node does not restart before it is overwritten.
 
 use gossip_core::consensus::Recovered;
+use gossip_testkit::disk::{Loss, SimFs};
 
 use super::Disk;
 use crate::faults::Fault;
-use crate::fs::{Loss, SimFs};
 use crate::invariants::{Checked, Rule, Violation, ensure};
 
 impl Disk {

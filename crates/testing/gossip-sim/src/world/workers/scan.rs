@@ -17,6 +17,7 @@ use gossip_core::mutants::{Mutant, Planted};
 use gossip_scan::cluster::commit::{Committer, Stop};
 use gossip_scan::cluster::{ClusterError, committed_pages};
 use gossip_scan::store::{self, PageStore, StoreLocation};
+use gossip_testkit::disk::{self, SimFs};
 
 use self::file_server::FileServer;
 use self::shard::{FILES, ShardScan, Step};
@@ -24,7 +25,6 @@ use super::learn::key;
 use super::{Draft, Failure, Reply, Worker, tenant_of};
 use crate::faults::Fault;
 use crate::faults::options::Options;
-use crate::fs::{self, SimFs};
 use crate::invariants::{Rule, Violation};
 use crate::subject::Subject;
 use crate::world::World;
@@ -118,7 +118,7 @@ impl World {
             scanner = Scanner::default();
         }
         if loses_power || fails {
-            let failure = if loses_power { fs::Failure::Crash } else { fs::Failure::Io };
+            let failure = if loses_power { disk::Failure::Crash } else { disk::Failure::Io };
             self.folder.fs.fail_after(worker.rng.below(8), failure);
         }
         let command = self.step_scanner(place, &mut scanner);

@@ -5,8 +5,7 @@ use std::path::Path;
 
 use gossip_scan::store::{FileSystem, NewFile};
 use gossip_storage::backend::{Backend, File, OpenMode};
-
-use crate::fs::SimFs;
+use gossip_testkit::disk::SimFs;
 
 #[derive(Debug)]
 pub(super) struct FileServer(pub(super) SimFs);

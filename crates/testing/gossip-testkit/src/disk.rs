@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use gossip_core::record::Changes;
 use gossip_storage::StoreError;
 use gossip_storage::backend::{Backend, Database, File, Items, OpenMode};
-use gossip_testkit::rng::{Stream, mix};
 
+use crate::rng::{Stream, mix};
 use database::DatabaseFile;
 use inode::{Directory, Inode, RegularFile};
 

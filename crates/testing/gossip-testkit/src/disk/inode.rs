@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-use gossip_testkit::rng::Stream;
-
 use super::Loss;
 use super::database::DatabaseFile;
+use crate::rng::Stream;
 
 /// The unit in which a write is torn. It is smaller than on real disks, because simulated records are small.
 const SECTOR: usize = 16;
