@@ -28,8 +28,6 @@ pub struct Plan {
     pub cut: Cut,
     /// The nodes' builds. `None` chooses them from the seed.
     pub builds: Option<Builds>,
-    /// Whether nodes of the current build push their new metadata entries, as in the service.
-    pub gossip_push: bool,
     /// Whether the first workers scan files together.
     pub scan: bool,
     /// Whether a liveness phase, with permanent faults outside a majority, follows the fault phase.
@@ -69,7 +67,6 @@ impl Plan {
             nodes: None,
             cut: Cut::default(),
             builds: None,
-            gossip_push: true,
             scan: false,
             liveness: false,
             planted: Planted::NONE,
@@ -91,7 +88,7 @@ impl Plan {
     pub(crate) fn drawn(&self) -> Options {
         let drawn = Options::draw(self.seed, self.level, self.length, self.nodes);
         let drawn = if self.liveness { drawn.with_liveness() } else { drawn };
-        Options { builds: self.builds.unwrap_or(drawn.builds), gossip_push: self.gossip_push, scan: self.scan, ..drawn }
+        Options { builds: self.builds.unwrap_or(drawn.builds), scan: self.scan, ..drawn }
     }
 
     /// Describes an omitted fault or operation that this run does not have.
@@ -140,9 +137,6 @@ impl fmt::Display for Plan {
         }
         if let Some(builds) = self.builds {
             write!(f, " --builds {builds}")?;
-        }
-        if !self.gossip_push {
-            f.write_str(" --no-gossip-push")?;
         }
         if self.scan {
             f.write_str(" --scan")?;

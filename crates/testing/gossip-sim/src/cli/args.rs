@@ -58,9 +58,6 @@ pub(crate) struct RunArgs {
     /// The builds that the nodes run: new, old or upgraded [default: chosen by the seed]
     #[arg(long)]
     pub(crate) builds: Option<Builds>,
-    /// Spread gossip metadata only by anti-entropy, as old builds do
-    #[arg(long)]
-    pub(crate) no_gossip_push: bool,
     /// Let the first workers run a distributed scan, on a file server that loses unsynced data
     #[arg(long)]
     pub(crate) scan: bool,
@@ -234,7 +231,6 @@ impl RunArgs {
         let mut plan = Plan::new(self.seed, level, self.length);
         plan.nodes = self.nodes.map(|nodes| nodes as usize);
         plan.builds = self.builds;
-        plan.gossip_push = !self.no_gossip_push;
         plan.scan = self.scan;
         plan.liveness = self.liveness;
         plan.cut = Cut {

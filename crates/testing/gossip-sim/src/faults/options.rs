@@ -140,8 +140,6 @@ pub struct Options {
     pub lease_ms: (u64, u64),
     /// Whether the nodes run the gossip protocol as well as consensus.
     pub gossip: bool,
-    /// Whether nodes of the current build push their new metadata entries.
-    pub gossip_push: bool,
     /// Whether gossip between two nodes is blocked at the end of the run.
     pub mute: bool,
     /// How the last worker causes evictions from the op log, if it does.
@@ -233,7 +231,6 @@ impl Options {
             roots: rng.between(1, 6),
             // A short run has too few gossip rounds to test anything, so skip gossip there.
             gossip: length != Length::Short,
-            gossip_push: true,
             mute: length != Length::Short && Subject::Mute.stream(seed).chance_ppm(300_000),
             eviction: draw_eviction(seed, length),
             scan: false,

@@ -81,8 +81,8 @@ impl World {
         let seed = machine.seed ^ u64::from(machine.generation).rotate_left(32);
         let mut config = Config::new(machine.id, address(&machine.name), incarnation, seed);
         config.membership = settings();
-        // The previous release does not push.
-        if !self.options.gossip_push || machine.build == Builds::Old.first() {
+        // Nodes of the old build do not push, so that some seeds depend on anti-entropy, as a large cluster does.
+        if machine.build == Builds::Old.first() {
             config.push_up_to = 0;
         }
         let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");

@@ -7,8 +7,8 @@
 //! `lives-share-incarnations` and `campaigns-while-installing` are too rare for that. The core has a test of each.
 
 use gossip_core::mutants::{Mutant as M, Planted};
+use gossip_sim::faults::options::Length;
 use gossip_sim::faults::options::Level::{self, AllFaults, CommonFaults};
-use gossip_sim::faults::options::{Builds, Length};
 use gossip_sim::run::{Outcome, Plan, run};
 
 /// A bug, its fault level, its seeds, and the start of its violation message.
@@ -18,11 +18,6 @@ const KEPT: [Row; 2] = [
     (M::EntriesJoinedUnfollowed, CommonFaults, &[142], "stopped: "),
     (M::EntriesJoinedUnfollowed, AllFaults, &[498], "stopped: "),
 ];
-
-/// Gossip shares the network's random choices with consensus, so a seed that was found without pushes needs them off.
-fn without_pushes(seed: u64, level: Level) -> Plan {
-    Plan { gossip_push: false, ..Plan::new(seed, level, Length::Normal) }
-}
 
 fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
     run(&Plan { planted, ..Plan::new(seed, level, Length::Normal) })
@@ -57,13 +52,7 @@ fn a_retry_in_the_first_millisecond_is_recorded_as_a_retry() {
 }
 
 #[test]
-fn a_node_is_not_downgraded_after_a_replacement_has_let_the_level_rise() {
-    assert_eq!(run(&without_pushes(92_000_318, Level::Swarm)).violation, None);
-}
-
-#[test]
 fn a_paused_run_is_finished_although_the_leaders_clock_is_slow() {
-    assert_eq!(run(&without_pushes(5_186_951_600, AllFaults)).violation, None);
     assert_eq!(run(&Plan::new(7_100_002_977, AllFaults, Length::Short)).violation, None);
 }
 
@@ -77,16 +66,6 @@ fn a_learner_that_is_cut_off_stops_redirecting_workers_to_a_dead_leader() {
 fn a_leader_that_is_being_removed_stops_handing_over_to_a_node_whose_entries_are_lost() {
     let plan = Plan { liveness: true, ..Plan::new(800_290_216, AllFaults, Length::Normal) };
     assert_eq!(run(&plan).violation, None);
-}
-
-#[test]
-fn ordinary_seeds_push_unless_the_build_is_old() {
-    for (builds, pushes) in [(Builds::New, true), (Builds::Upgraded, true), (Builds::Old, false)] {
-        let ordinary = Plan { builds: Some(builds), ..Plan::new(1, CommonFaults, Length::Normal) };
-        let without = Plan { gossip_push: false, ..ordinary.clone() };
-        assert_eq!(run(&ordinary).digest != run(&without).digest, pushes, "{ordinary}");
-        assert!(without.to_string().contains(" --no-gossip-push"), "{without}");
-    }
 }
 
 #[cfg(feature = "mutants")]

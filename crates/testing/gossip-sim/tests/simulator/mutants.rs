@@ -120,10 +120,7 @@ const MAX_FAILURES: usize = 8;
 
 /// The rule that catches the bug with this seed. If `blind`, only the history checker's violations count.
 fn caught_by(&(mutant, level, _): &Row, seed: u64, blind: bool) -> Option<&'static str> {
-    let mut plan = Plan { planted: mutant.into(), blind, ..Plan::new(seed, level, mixed(seed)) };
-    // Pushes change the network's random choices, and with them the first rule that fails.
-    // Only gossip bugs depend on them.
-    plan.gossip_push = matches!(mutant, M::GossipOwnFactsOnly | M::OlderFactOverwrites);
+    let plan = Plan { planted: mutant.into(), blind, ..Plan::new(seed, level, mixed(seed)) };
     let rule = run(&plan).violation?.rule;
     (!blind || matches!(rule, Rule::History(_))).then_some(rule.name())
 }
