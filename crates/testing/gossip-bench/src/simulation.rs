@@ -7,7 +7,8 @@ use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::invariants::Violation;
 use gossip_sim::machine;
 use gossip_sim::run::Plan;
-use gossip_sim::sweep::{LevelResult, Limit, sweep};
+use gossip_sim::sweep::{LevelResult, sweep};
+use gossip_testkit::sweep::Sweep;
 
 /// TigerBeetle's simulator covers 39 minutes of simulated time in 3.3 seconds, according to its article of 2023-07-11.
 const PUBLISHED: f64 = 709.0;
@@ -27,10 +28,12 @@ pub(crate) fn print(seconds: f64) {
         Err((seed, violation)) => format!("no figure: seed {seed} failed: {violation}"),
     };
     println!("  {:60} {figure}", format!("state machine and model alone, {OPERATIONS} operations"));
-    let time = Limit::Time(duration);
+    let one_core = Sweep { seed: 1, seeds: None, time: duration, jobs: Some(1) };
     for (name, judged) in [("without history check", false), ("with history check", true)] {
-        let swept =
-            sweep(Level::NoFaults, 1, time, |seed| Plan { judged, ..Plan::new(seed, Level::NoFaults, Length::Short) });
+        let swept = sweep(Level::NoFaults, &one_core, |seed| Plan {
+            judged,
+            ..Plan::new(seed, Level::NoFaults, Length::Short)
+        });
         let rate = swept.seeds as f64 / swept.elapsed.as_secs_f64();
         println!(
             "  short seed, 3 nodes, {:.0} operations, {name:24} {rate:8.0} seeds/s, {}",
@@ -39,7 +42,7 @@ pub(crate) fn print(seconds: f64) {
         );
     }
     let storm = |seed| Plan { nodes: Some(5), ..Plan::new(seed, Level::CommonFaults, Length::Long(60)) };
-    let swept = sweep(Level::CommonFaults, 1, time, storm);
+    let swept = sweep(Level::CommonFaults, &one_core, storm);
     println!(
         "  5 nodes, a minute of faults, and recovery {:34.0} x real time, {}\n",
         speed(&swept),

@@ -22,25 +22,24 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
+use gossip_testkit::exit::BAD_ARGUMENTS;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing::level_filters::LevelFilter;
 
 use crate::inputs::{InputArgs, Inputs};
-use crate::report::{Summary, UNKNOWN};
+use crate::report::Summary;
 use crate::scenario::Scenario;
 use crate::sweep::{SweepArgs, sweep};
-
-const BAD_ARGUMENTS: u8 = 254;
 
 /// A task that never yields stops virtual time. So a seed may use this many CPU seconds for each second of its load.
 const CPU_FACTOR: u64 = if cfg!(debug_assertions) { 100 } else { 10 };
 
 /// Deterministic simulation of the real server and client under faults.
 ///
-/// Exit codes: 0 no violation, 1 a violation, 2 an unexplained finding or a kind of event never occurred, 254 bad
-/// arguments.
+/// Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN (an unexplained finding, or a kind of event never occurred), 254 bad arguments.
 #[derive(Debug, Parser)]
 #[command(version = report::commit())]
 struct Cli {
@@ -77,31 +76,40 @@ struct ReplayArgs {
 /// Runs the command line of this process, which was built from `commit`.
 pub fn main(commit: &'static str) -> ExitCode {
     report::COMMIT.get_or_init(|| commit);
-    let Cli { command, inputs, store } = match Cli::try_parse() {
+    let matches = gossip_flags::forget_empty(Cli::command()).try_get_matches();
+    let Cli { command, inputs, store } = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { BAD_ARGUMENTS } else { 0 });
         }
     };
-    let fail = |error: anyhow::Error, code| {
-        eprintln!("error: {error:#}");
-        code
-    };
     let inputs = match inputs.read() {
         Ok(inputs) => inputs,
-        Err(error) => return ExitCode::from(fail(error, BAD_ARGUMENTS)),
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            return ExitCode::from(BAD_ARGUMENTS);
+        }
     };
-    if !matches!(command, Command::Replay(ReplayArgs { summary: true, .. })) {
+
+    let is_for_people = !matches!(command, Command::Replay(ReplayArgs { summary: true, .. }));
+    if is_for_people {
         inputs.notes.iter().for_each(stdout::line);
     }
-    ExitCode::from(match command {
+    let verdict = match command {
         Command::Sweep(args) => sweep(&args, &inputs, &store),
-        Command::Replay(args) => replay(&args, &inputs, &store).unwrap_or_else(|error| fail(error, UNKNOWN)),
-    })
+        Command::Replay(args) => replay(&args, &inputs, &store).unwrap_or_else(|error| {
+            eprintln!("error: {error:#}");
+            Validity::Unknown
+        }),
+    };
+    if is_for_people {
+        stdout::line(verdict.word());
+    }
+    ExitCode::from(verdict.exit_code())
 }
 
-fn replay(args: &ReplayArgs, inputs: &Inputs, store: &Path) -> Result<u8> {
+fn replay(args: &ReplayArgs, inputs: &Inputs, store: &Path) -> Result<Validity> {
     let scenario = Scenario::new(args.seed, inputs);
     let (_, hard_limit) = getrlimit(Resource::RLIMIT_CPU)?;
     setrlimit(Resource::RLIMIT_CPU, hard_limit.min(CPU_FACTOR * scenario.end / 1_000), hard_limit)?;
@@ -109,12 +117,12 @@ fn replay(args: &ReplayArgs, inputs: &Inputs, store: &Path) -> Result<u8> {
     let outcome = run::run(scenario, log_level, run::operator)?;
     let summary = Summary::of(&outcome);
     let command = inputs.command(args.seed);
-    let has_passed = summary.exit_code() == 0;
+    let has_passed = summary.verdict() == Validity::True;
     if args.summary {
         stdout::line(serde_json::to_string(&summary)?);
     } else {
         stdout::text(report::trace(&outcome));
-        stdout::text(if has_passed { "no violation\n".into() } else { summary.describe(&command) });
+        stdout::text(if has_passed { String::new() } else { summary.describe(&command) });
     }
     if !has_passed {
         match report::write(&outcome, &command, store) {
@@ -122,5 +130,5 @@ fn replay(args: &ReplayArgs, inputs: &Inputs, store: &Path) -> Result<u8> {
             Err(error) => eprintln!("  cannot write the report: {error:#}"),
         }
     }
-    Ok(summary.exit_code())
+    Ok(summary.verdict())
 }

@@ -21,9 +21,6 @@ use crate::world::findings::{Coverage, Finding};
 use crate::world::hosts::{Host, WORKERS};
 use crate::world::time::{Millis, nanos};
 
-pub(crate) const VIOLATION: u8 = 1;
-pub(crate) const UNKNOWN: u8 = 2;
-
 /// The commit of this build. The nodes must not know it, or every commit would change the packets of every seed.
 pub(crate) static COMMIT: OnceLock<&str> = OnceLock::new();
 
@@ -56,11 +53,11 @@ impl Summary {
     }
 
     /// One seed may have too little evidence. A sweep checks the coverage of all seeds together.
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub(crate) fn verdict(&self) -> Validity {
         match (self.violations.is_empty(), self.unexplained.is_empty()) {
-            (false, _) => VIOLATION,
-            (true, false) => UNKNOWN,
-            (true, true) => 0,
+            (false, _) => Validity::False,
+            (true, false) => Validity::Unknown,
+            (true, true) => Validity::True,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use gossip_testkit::sweep::Results;
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-client-sim");
@@ -25,6 +26,7 @@ impl Folder {
     fn run(&self, exit_code: i32, arguments: &str) -> String {
         let mut command = Command::new(PROGRAM);
         command.args(shlex::split(arguments).expect("valid quoting")).current_dir(&self.0).env_remove("GOSSIP_STORE");
+        command.env("SIM_RESULT_FILE", "sweep.json");
         let output = command.output().expect("it starts");
         let text = String::from_utf8_lossy(if output.stdout.is_empty() { &output.stderr } else { &output.stdout });
         assert_eq!(output.status.code(), Some(exit_code), "{arguments}: {text}");
@@ -40,7 +42,7 @@ fn violations(output: &str) -> Vec<&str> {
 #[test]
 fn a_short_sweep_finds_no_violation_but_misses_a_kind_of_event() {
     let output = Folder::new().run(2, "sweep --seed 4 --seeds 6");
-    assert!(output.contains("UNKNOWN 6 seeds from 4 had no"), "{output}");
+    assert!(output.contains("6 seeds from 4 had no") && output.ends_with("\nUNKNOWN\n"), "{output}");
 }
 
 #[test]
@@ -72,6 +74,10 @@ fn a_search_under_a_schedule_ends_with_a_report_and_a_command_that_fails_alike()
     let replay = folder.run(1, &format!("replay {command}"));
     assert!(!violations(&search).is_empty());
     assert_eq!(violations(&replay), violations(&search));
+
+    let stored: Results = serde_json::from_slice(&fs::read(folder.0.path().join("sweep.json")).unwrap()).unwrap();
+    assert!(stored.levels[0].replay.as_ref().is_some_and(|stored| stored.ends_with(command)), "{stored:?}");
+    assert!(violations(&search)[0].ends_with(&stored.levels[0].reasons[0]), "{stored:?}");
 
     let report = search.lines().find_map(|line| line.strip_prefix("  report: ")).expect("a report");
     let read = |file| fs::read_to_string(folder.0.path().join(report).with_file_name(file)).expect(file);

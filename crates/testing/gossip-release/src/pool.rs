@@ -16,7 +16,7 @@ pub(crate) enum Next {
 
 /// Calls `work` for each item on the next free worker, and `finish` with the result before that worker continues.
 /// After a signal, or an error of `finish`, the remaining items are not started.
-pub(crate) fn run<W: Send, T: Send, R>(
+fn run<W: Send, T: Send, R>(
     workers: &mut [W],
     items: Vec<T>,
     work: impl Fn(&mut W, T) -> R + Sync,

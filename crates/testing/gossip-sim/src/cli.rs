@@ -1,18 +1,18 @@
 //! `gossip-sim`: runs seeds in a simulated cluster.
-//!
-//! `sweep` also writes its result as JSON if the environment variable `SIM_RESULT_FILE` is set to a file path.
 
 mod args;
 
 use std::fs;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Context;
-use args::{Action, Cli, Lengths, MachineArgs, RunArgs, SweepArgs};
+use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
-use serde_json::json;
+use gossip_testkit::exit::BAD_ARGUMENTS;
+use gossip_testkit::sweep::{Results, Sweep, SweepResult};
 
 use crate::faults::options::Level;
 use crate::invariants::Violation;
@@ -20,11 +20,8 @@ use crate::machine;
 use crate::reach::JUDGED;
 use crate::run::{Outcome, Plan, commit, run};
 use crate::shrink::shrink;
-use crate::sweep::{LevelResult, Limit, Requirements, has_liveness_phase, mixed, sweep, table, verdict as verdict_on};
-
-const BAD_ARGUMENTS: u8 = 254;
-const UNKNOWN: u8 = 2;
-const VIOLATION: u8 = 1;
+use crate::sweep::{LevelResult, Requirements, has_liveness_phase, mixed, sweep, table, verdict as verdict_on};
+use args::{Action, Cli, Lengths, MachineArgs, RunArgs, SweepArgs};
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
@@ -38,7 +35,7 @@ pub fn main() -> ExitCode {
     if !matches!(cli.command, Action::Machine(_)) {
         crate::run::quiet_panics();
     }
-    let result = match &cli.command {
+    let verdict = match &cli.command {
         Action::Run(args) => args.plan(false).and_then(|plan| run_seed(&plan, args)),
         Action::Replay(args) => args.plan(true).and_then(|plan| run_seed(&plan, args)),
         Action::Sweep(args) => sweep_all(args),
@@ -46,8 +43,11 @@ pub fn main() -> ExitCode {
         Action::Meta(args) => args.run.plan(true).map(|plan| meta(&plan, args.times)),
         Action::Machine(args) => sweep_machine(args),
     };
-    match result {
-        Ok(code) => ExitCode::from(code),
+    match verdict {
+        Ok(verdict) => {
+            stdout::line(verdict.word());
+            ExitCode::from(verdict.exit_code())
+        }
         Err(error) => {
             eprintln!("gossip-sim: {error:#}");
             ExitCode::from(BAD_ARGUMENTS)
@@ -62,7 +62,7 @@ fn print_violation(plan: &Plan, violation: &Violation) {
     stdout::line(format_args!("  {plan}"));
 }
 
-fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<u8> {
+fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<Validity> {
     // The file is created first, so that a wrong path fails before the run.
     let create = |path: &Path| fs::File::create(path).with_context(|| format!("cannot write {}", path.display()));
     let file = args.history.as_deref().map(create).transpose()?;
@@ -94,56 +94,45 @@ fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<u8> {
         stats.simulated as f64 / 1e9 / elapsed.as_secs_f64()
     );
 
-    let code = verdict(plan, &outcome);
+    let verdict = verdict(plan, &outcome);
     let written = file.map(|file| gossip_check::history::write(file, &outcome.history)).transpose();
-    keep_violation(code, written.map(drop).context("cannot write the history"))
+    keep_violation(verdict, written.map(drop).context("cannot write the history"))
 }
 
-/// Returns the exit code for a violation even if a file could not be written.
-fn keep_violation(code: u8, written: anyhow::Result<()>) -> anyhow::Result<u8> {
+/// A violation fails the command even if a file could not be written.
+fn keep_violation(verdict: Validity, written: anyhow::Result<()>) -> anyhow::Result<Validity> {
     match written {
-        Err(error) if code == VIOLATION => {
+        Err(error) if verdict == Validity::False => {
             eprintln!("gossip-sim: {error:#}");
-            Ok(code)
+            Ok(verdict)
         }
-        written => written.map(|()| code),
+        written => written.map(|()| verdict),
     }
 }
 
-fn verdict(plan: &Plan, outcome: &Outcome) -> u8 {
-    match &outcome.violation {
-        Some(violation) => {
-            print_violation(plan, violation);
-            VIOLATION
-        }
-        None if outcome.is_empty(plan) => {
-            stdout::line("UNKNOWN there was nothing to check");
-            UNKNOWN
-        }
-        None => match &outcome.undecided {
-            Some(why) => {
-                stdout::line(format_args!("UNKNOWN the history checker could not decide: {why}"));
-                UNKNOWN
-            }
-            None => {
-                stdout::line("no violation");
-                0
-            }
-        },
+fn verdict(plan: &Plan, outcome: &Outcome) -> Validity {
+    if let Some(violation) = &outcome.violation {
+        print_violation(plan, violation);
+        return Validity::False;
     }
+    match &outcome.undecided {
+        _ if outcome.is_empty(plan) => stdout::line("there was nothing to check"),
+        Some(why) => stdout::line(format_args!("the history checker could not decide: {why}")),
+        None => return Validity::True,
+    }
+    Validity::Unknown
 }
 
-fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
+fn sweep_all(args: &SweepArgs) -> anyhow::Result<Validity> {
     let levels = if args.swarm { vec![Level::Swarm] } else { args.levels.clone() };
-    let share = Duration::from_secs(args.seconds) / u32::try_from(levels.len().max(1))?;
-    let limit = args.seeds.map_or(Limit::Time(share), Limit::Seeds);
+    let seeds = Sweep { time: args.sweep.time / u32::try_from(levels.len().max(1))?, ..args.sweep };
     let mut results = Vec::new();
     let planted = args.planted()?;
     let requirements = Requirements { coverage: !args.any_coverage && !args.liveness, judged: !args.unjudged };
     // Fail early if the file cannot be written, and replace the result of an earlier sweep.
-    write_result(&results, args.seed, requirements)?;
+    Results::default().write()?;
     for level in levels {
-        let result = sweep(level, args.seed, limit, |seed| {
+        let result = sweep(level, &seeds, |seed| {
             let length = if let Lengths::All(length) = args.length { length } else { mixed(seed) };
             let mut plan = Plan::new(seed, level, length);
             plan.nodes = args.nodes.map(|nodes| nodes as usize);
@@ -154,29 +143,35 @@ fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
             plan.liveness = args.liveness || has_liveness_phase(seed);
             plan
         });
-        stdout::line(summary(&result, args.seed));
+        stdout::line(summary(&result, seeds.seed));
         result.failures.iter().for_each(|(plan, violation)| print_violation(plan, violation));
         result.unknown.iter().for_each(|(plan, why)| stdout::line(format_args!("UNKNOWN {why}\n  {plan}")));
         results.push(result);
     }
     stdout::line(table(&results));
-    keep_violation(print_sweep_verdict(&results, requirements), write_result(&results, args.seed, requirements))
+
+    let (verdict, messages) = verdict_on(&results, requirements);
+    messages.iter().for_each(stdout::line);
+    let levels = results.iter().map(|level| stored(level, seeds.seed, requirements)).collect();
+    keep_violation(verdict, Results { levels }.write())
 }
 
-/// Writes the file specified by `SIM_RESULT_FILE`, if any.
-fn write_result(results: &[LevelResult], first_seed: u64, requirements: Requirements) -> anyhow::Result<()> {
-    let Some(file) = std::env::var_os("SIM_RESULT_FILE").filter(|file| !file.is_empty()) else { return Ok(()) };
-    let level = |level: &LevelResult| {
-        let (verdict, messages) = verdict_on(std::slice::from_ref(level), requirements);
-        let failures = level.failures.iter().map(|(plan, violation)| format!("seed {}: {violation}", plan.seed));
-        json!({
-            "level": level.level.to_string(), "verdict": verdict, "first_seed": first_seed, "seeds": level.seeds,
-            "applies": level.applies, "seconds": level.elapsed.as_secs_f64(), "unreached": level.coverage.missing(level.level),
-            "reasons": failures.chain(messages).collect::<Vec<_>>(),
-        })
-    };
-    let result = json!({ "levels": results.iter().map(level).collect::<Vec<_>>() });
-    fs::write(&file, format!("{result:#}\n")).with_context(|| format!("SIM_RESULT_FILE={}", file.display()))
+fn stored(result: &LevelResult, first_seed: u64, requirements: Requirements) -> SweepResult {
+    let (verdict, messages) = verdict_on(std::slice::from_ref(result), requirements);
+    let failures = result.failures.iter().map(|(plan, violation)| (plan, violation.to_string()));
+    let undecided = result.unknown.iter().map(|(plan, why)| (plan, why.clone()));
+    let findings: Vec<(&Plan, String)> = failures.chain(undecided).collect();
+    SweepResult {
+        level: result.level.to_string(),
+        verdict,
+        first_seed,
+        seeds: result.seeds,
+        applies: Some(result.applies),
+        seconds: result.elapsed.as_secs_f64(),
+        unreached: result.coverage.missing(result.level).into_iter().map(str::to_owned).collect(),
+        reasons: findings.iter().map(|(plan, what)| format!("seed {}: {what}", plan.seed)).chain(messages).collect(),
+        replay: findings.first().map(|(plan, _)| plan.to_string()),
+    }
 }
 
 fn summary(result: &LevelResult, first: u64) -> String {
@@ -194,65 +189,67 @@ fn summary(result: &LevelResult, first: u64) -> String {
     )
 }
 
-fn print_sweep_verdict(results: &[LevelResult], requirements: Requirements) -> u8 {
-    let (verdict, messages) = verdict_on(results, requirements);
-    messages.iter().for_each(stdout::line);
-    verdict.exit_code()
-}
-
 /// Runs seeds on the state machine alone, until one fails.
-fn sweep_machine(args: &MachineArgs) -> anyhow::Result<u8> {
+fn sweep_machine(args: &MachineArgs) -> anyhow::Result<Validity> {
     let planted = args.planted()?;
-    let seeds = if args.replay { Some(1) } else { args.seeds };
-    let started = Instant::now();
-    let mut report = machine::Report { trace: args.replay.then(String::new), ..machine::Report::default() };
-
-    let mut done = 0;
-    while seeds.map_or_else(|| started.elapsed().as_secs() < args.seconds, |seeds| done < seeds) {
-        let seed = args.seed.wrapping_add(done);
+    let sweep = if args.replay { Sweep::of_seeds(args.sweep.seed, 1) } else { args.sweep };
+    let run_seed = |seed| {
         let plan = machine::Plan { seed, operations: args.operations, is_thorough: args.thorough, planted };
-        let checked = machine::run(&plan, &mut report);
+        let mut report = machine::Report { trace: args.replay.then(String::new), ..machine::Report::default() };
+        (machine::run(&plan, &mut report), report)
+    };
+
+    let started = Instant::now();
+    let mut total = machine::Report::default();
+    let mut first_failure = None;
+    let seeds = sweep.run(run_seed, |seed, (checked, report)| {
         report.trace.iter().for_each(stdout::text);
-        if let Err(violation) = checked {
-            let thorough = if args.thorough { " --thorough" } else { "" };
-            let mutant = args.mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
-            let operations = args.operations;
-            stdout::line(format_args!("VIOLATION {violation}\n  seed {seed}  commit {}", commit()));
-            stdout::line(format_args!(
-                "  {} machine --replay --seed {seed} --operations {operations}{thorough}{mutant}",
-                gossip_flags::invocation("gossip-sim")
-            ));
-            return Ok(VIOLATION);
+        for (outcome, count) in report.outcomes {
+            *total.outcomes.entry(outcome).or_default() += count;
         }
-        done += 1;
+        let Err(violation) = checked else { return ControlFlow::Continue(()) };
+        first_failure.get_or_insert((seed, violation));
+        ControlFlow::Break(())
+    });
+
+    if let Some((seed, violation)) = first_failure {
+        let thorough = if args.thorough { " --thorough" } else { "" };
+        let mutant = args.mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
+        let operations = args.operations;
+        stdout::line(format_args!("VIOLATION {violation}\n  seed {seed}  commit {}", commit()));
+        stdout::line(format_args!(
+            "  {} machine --replay --seed {seed} --operations {operations}{thorough}{mutant}",
+            gossip_flags::invocation("gossip-sim")
+        ));
+        return Ok(Validity::False);
     }
 
-    eprintln!("{:.0} seeds/s", done as f64 / started.elapsed().as_secs_f64());
-    let missing = report.missing();
+    eprintln!("{:.0} seeds/s", seeds as f64 / started.elapsed().as_secs_f64());
+    let missing = total.missing();
     if !args.replay && !missing.is_empty() {
-        stdout::line(format_args!("UNKNOWN these outcomes never occurred: {}", missing.join(", ")));
-        return Ok(UNKNOWN);
+        stdout::line(format_args!("these outcomes never occurred: {}", missing.join(", ")));
+        return Ok(Validity::Unknown);
     }
 
-    let operations: u64 = report.outcomes.values().sum();
-    stdout::line(format_args!("no violation in {done} seeds from {}, with {operations} operations", args.seed));
-    Ok(0)
+    let operations: u64 = total.outcomes.values().sum();
+    stdout::line(format_args!("{seeds} seeds from {}, with {operations} operations", sweep.seed));
+    Ok(Validity::True)
 }
 
-fn shrink_one(plan: &Plan) -> u8 {
+fn shrink_one(plan: &Plan) -> Validity {
     match shrink(plan) {
         Some((smaller, violation)) => {
             print_violation(&smaller, &violation);
-            VIOLATION
+            Validity::False
         }
         None => {
-            stdout::line("no violation: nothing to shrink");
-            0
+            stdout::line("there is nothing to shrink");
+            Validity::True
         }
     }
 }
 
-fn meta(plan: &Plan, times: u32) -> u8 {
+fn meta(plan: &Plan, times: u32) -> Validity {
     let first = run(plan);
     stdout::line(format_args!("digest {:016x}, {} bytes of trace", first.digest, first.trace.len()));
     for _ in 1..times {
@@ -260,9 +257,9 @@ fn meta(plan: &Plan, times: u32) -> u8 {
         if (repeat.digest, &repeat.trace) != (first.digest, &first.trace) {
             let differs = first.trace.lines().zip(repeat.trace.lines()).find(|(a, b)| a != b);
             stdout::line(format_args!("VIOLATION the same seed produced a different run: {differs:?}"));
-            return VIOLATION;
+            return Validity::False;
         }
     }
     stdout::line(format_args!("all {times} runs were identical"));
-    0
+    Validity::True
 }

@@ -1,27 +1,20 @@
 //! Runs many seeds, and adds up their results and coverage.
 
 use std::fmt::Write;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use gossip_check::judge::Validity;
+use gossip_testkit::sweep::Sweep;
 use strum::VariantArray;
 
 use crate::call_kinds::CallKinds;
 use crate::faults::options::{Length, Level};
 use crate::invariants::Violation;
 use crate::reach::{Coverage, JUDGED, Kind};
-use crate::run::{Plan, run};
+use crate::run::{Outcome, Plan, run};
 use crate::time::{MILLI, Nanos};
 use crate::world::Delay;
-
-/// When a sweep stops.
-#[derive(Clone, Copy, Debug)]
-pub enum Limit {
-    /// After this many seeds.
-    Seeds(u64),
-    /// After this much real time.
-    Time(Duration),
-}
 
 /// The result of a sweep at one fault level.
 #[derive(Debug)]
@@ -59,6 +52,32 @@ pub struct LevelResult {
 }
 
 impl LevelResult {
+    fn add(&mut self, plan: Plan, outcome: Outcome) {
+        self.coverage.add(&outcome.reach);
+        self.simulated += Duration::from_nanos(outcome.stats.simulated);
+        self.operations += outcome.stats.operations;
+        self.applies += outcome.stats.applies;
+        self.packets += outcome.stats.packets;
+        self.call_kinds.add(&outcome.history);
+        self.undecided += u64::from(outcome.undecided.is_some());
+        self.judged.iter_mut().zip(outcome.judged).for_each(|(sum, count)| *sum += count);
+        for (longest, delay) in self.longest.iter_mut().zip(outcome.stats.longest) {
+            *longest = (delay, plan.seed).max(*longest);
+        }
+
+        if let Some(why) = outcome.undecided
+            && self.unknown.len() < MAX_KEPT
+        {
+            self.unknown.push((plan.clone(), why));
+        }
+        if let Some(violation) = outcome.violation {
+            self.failed += 1;
+            if self.failures.len() < MAX_KEPT {
+                self.failures.push((plan, violation));
+            }
+        }
+    }
+
     /// The invariants that the history checker never checked.
     pub fn unjudged(&self) -> Vec<&'static str> {
         // Short runs have no gossip.
@@ -103,14 +122,14 @@ pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Validity
 
         let unjudged = level.unjudged();
         if !unjudged.is_empty() && requirements.judged {
-            report(Validity::Unknown, "UNKNOWN, the history checker never checked ", &unjudged);
+            report(Validity::Unknown, "the history checker never checked ", &unjudged);
         }
         let failing = level.call_kinds.never_successful();
         if !failing.is_empty() {
-            report(Validity::Unknown, "UNKNOWN, these calls never succeeded: ", &failing);
+            report(Validity::Unknown, "these calls never succeeded: ", &failing);
         }
         if level.undecided > 0 {
-            report(Validity::Unknown, "UNKNOWN, the history checker could not decide on some seeds", &[]);
+            report(Validity::Unknown, "the history checker could not decide on some seeds", &[]);
         }
     }
     (verdict, messages)
@@ -119,8 +138,8 @@ pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Validity
 /// How many failed plans, and how many undecided ones, are kept.
 const MAX_KEPT: usize = 5;
 
-/// Runs consecutive seeds, starting at `first`. `plan` builds the plan for a seed.
-pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan) -> LevelResult {
+/// Runs the seeds of one level. `plan` builds the plan for a seed.
+pub fn sweep(level: Level, seeds: &Sweep, plan: impl Fn(u64) -> Plan + Sync) -> LevelResult {
     let started = Instant::now();
     let mut result = LevelResult {
         level,
@@ -137,43 +156,17 @@ pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan)
         applies: 0,
         packets: 0,
         judged: [0; JUDGED.len()],
-        longest: [(0, first); Delay::VARIANTS.len()],
+        longest: [(0, seeds.seed); Delay::VARIANTS.len()],
     };
 
-    let more = |seeds| match limit {
-        Limit::Seeds(count) => seeds < count,
-        Limit::Time(time) => started.elapsed() < time,
+    let run_seed = |seed| {
+        let plan = plan(seed);
+        (run(&plan), plan)
     };
-    while more(result.seeds) {
-        let plan = plan(first.wrapping_add(result.seeds));
-        let outcome = run(&plan);
-
-        result.seeds += 1;
-        result.coverage.add(&outcome.reach);
-        result.simulated += Duration::from_nanos(outcome.stats.simulated);
-        result.operations += outcome.stats.operations;
-        result.applies += outcome.stats.applies;
-        result.packets += outcome.stats.packets;
-        result.call_kinds.add(&outcome.history);
-        result.undecided += u64::from(outcome.undecided.is_some());
-        result.judged.iter_mut().zip(outcome.judged).for_each(|(sum, count)| *sum += count);
-        for (longest, delay) in result.longest.iter_mut().zip(outcome.stats.longest) {
-            *longest = (delay, plan.seed).max(*longest);
-        }
-
-        if let Some(why) = outcome.undecided
-            && result.unknown.len() < MAX_KEPT
-        {
-            result.unknown.push((plan.clone(), why));
-        }
-        if let Some(violation) = outcome.violation {
-            result.failed += 1;
-            if result.failures.len() < MAX_KEPT {
-                result.failures.push((plan, violation));
-            }
-        }
-    }
-
+    result.seeds = seeds.run(run_seed, |_, (outcome, plan)| {
+        result.add(plan, outcome);
+        ControlFlow::Continue(())
+    });
     result.elapsed = started.elapsed();
     result
 }

@@ -2,7 +2,8 @@
 //!
 //! * A seed selects a run: [`rng`], the faults of a [`schedule`], a [`workload`] and the nodes' [`tuning`].
 //! * Clients make [`calls`] and test the [`contract`], and the tier keeps a [`record`] of them.
-//! * The simulators share a [`disk`], the check of what is [`durable`], and the way to [`convert`] the core's types.
+//! * The simulators share a [`sweep`], a [`disk`], the check of what is [`durable`], and the way to [`convert`] the
+//!   core's types.
 //! * The planted bugs, or [`mutants`], show that the tiers can fail.
 
 pub mod calls;
@@ -17,5 +18,6 @@ pub mod record;
 pub mod rng;
 pub mod schedule;
 pub mod shell;
+pub mod sweep;
 pub mod tuning;
 pub mod workload;

@@ -34,6 +34,12 @@ pub(crate) fn program(name: &str) -> PathBuf {
     }
 }
 
+/// A command that writes the result of a sweep of 37 seeds. `more` has further fields, each after a comma.
+pub(crate) fn sweep_result(verdict: &str, more: &str) -> String {
+    let counts = r#""first_seed": 4, "seeds": 37, "seconds": 1, "unreached": [], "reasons": ["S1"]"#;
+    format!(r#"echo '{{"levels": [{{"level": "client", "verdict": "{verdict}", {counts}{more}}}]}}' >$SIM_RESULT_FILE"#)
+}
+
 impl Checkout {
     pub(crate) fn new() -> Checkout {
         let checkout = Checkout { root: tempfile::tempdir().expect("a folder") };
@@ -48,7 +54,7 @@ impl Checkout {
         // A wrapper, because the parts compute this file's digest.
         checkout.script("target/release/gossipctl", &format!("exec '{}' \"$@\"", program("gossipctl").display()));
         checkout.script("tools/build-released", "true");
-        checkout.script("target/client-sim/release/gossip-client-sim", "true");
+        checkout.script("target/client-sim/release/gossip-client-sim", &sweep_result("PASS", ""));
         checkout.script("tools/dist", DIST);
         checkout.script("docker/doctor", "true");
         checkout.write("tracked", "");

@@ -1,6 +1,6 @@
 //! `make sim` and the part `simulation`, with the real simulator.
 
-use crate::checkout::{Checkout, assert_line, program};
+use crate::checkout::{Checkout, assert_line, program, sweep_result};
 
 /// Limits each sweep to a single short seed. `arguments` is a Bash expression for the other arguments.
 fn shorten(checkout: &Checkout, arguments: &str, after: &str) {
@@ -91,56 +91,25 @@ fn a_resumed_sign_off_repeats_only_the_unfinished_levels() {
 }
 
 #[test]
-fn concurrent_sweeps_have_their_own_seeds_and_share_their_coverage() {
+fn each_sweep_gets_the_number_of_jobs() {
     let checkout = Checkout::new();
-    let level = r#"{"level": "%s", "verdict": "PASS", "first_seed": %s, "seeds": 1, "applies": 1, "seconds": 1,
-        "unreached": ["%s"], "reasons": []}"#;
-    for (unreached, code) in [("only-$5", 0), ("everywhere", 2)] {
-        let script = format!(r#"printf '{{"levels": [{level}]}}' $3 $5 {unreached} >$SIM_RESULT_FILE"#);
-        checkout.script("target/release/gossip-sim", &script);
-        checkout.expect(code, "NIGHTLY_SIM_JOBS=2 tools/nightly simulation");
-        assert_eq!(checkout.rows_in("out").len(), 7);
-    }
+    let script = format!("echo \"$*\" >>calls; {}", sweep_result("PASS", ""));
+    checkout.script("target/release/gossip-sim", &script);
+    checkout.script("target/client-sim/release/gossip-client-sim", &script);
+    checkout.expect(0, "NIGHTLY_SIM_JOBS=5 tools/nightly simulation");
+    assert_eq!(checkout.read("calls").matches(" --jobs 5\n").count(), 4);
+    checkout.assert_row("simulation|sim-client|*|valid|#|37 seeds|*|make sim-client ARGS='--seed 4 --seeds 37'");
 }
 
 #[test]
-fn the_sweep_of_the_client_has_the_verdict_of_its_exit_code() {
+fn a_sweep_that_did_not_pass_keeps_its_program_and_replays_its_seed() {
     let checkout = Checkout::new();
-    checkout.script("target/release/gossip-sim", "true");
-    for (code, verdict) in [(1, "INVALID"), (2, "unknown")] {
-        checkout.script("target/client-sim/release/gossip-client-sim", &format!("exit {code}"));
+    checkout.script("target/release/gossip-sim", &sweep_result("PASS", ""));
+    for (code, verdict, stored) in [(1, "FAIL", "INVALID"), (2, "UNKNOWN", "unknown")] {
+        let result = sweep_result(verdict, r#", "replay": "sim replay --seed 5""#);
+        checkout.script("target/client-sim/release/gossip-client-sim", &format!("{result}; exit {code}"));
         checkout.expect(code, "tools/nightly simulation");
-        checkout
-            .assert_row(&format!("simulation|sim-client|*|{verdict}|*|make sim-client ARGS='--seed * --seconds 480'"));
-        checkout.expect(code, "out/gossip-client-sim");
-        assert_line(&checkout.expect(0, "grep -m 1 ^- out/summary.md"), &format!("- {verdict}: *"));
-    }
-}
-
-#[test]
-fn the_summary_counts_the_seeds_of_the_client() {
-    let checkout = Checkout::new();
-    checkout.script("target/release/gossip-sim", "true");
-    for conclusion in [
-        "no violation in 37 seeds from $3",
-        "2 of 37 seeds from $3 did not pass",
-        "UNKNOWN 37 seeds from $3 had no event",
-    ] {
-        checkout.script("target/client-sim/release/gossip-client-sim", &format!("echo {conclusion}"));
-        checkout.expect(2, "tools/nightly simulation");
-        assert_line(&checkout.read("out/summary.md"), "| sim-client *| 37 seeds |*");
-    }
-}
-
-#[test]
-fn the_row_of_a_failed_sweep_replays_its_first_violation() {
-    let checkout = Checkout::new();
-    let findings = r"printf '%s\n  sim replay --seed %s\n' 'UNKNOWN slow' 4 'VIOLATION S1' 5 'VIOLATION S2' 6; exit 1";
-    shorten(&checkout, "${@/--any-coverage}", findings);
-    checkout.script("target/client-sim/release/gossip-client-sim", findings);
-
-    checkout.expect(1, "tools/nightly simulation");
-    for sweep in ["level 3", "sim-client"] {
-        checkout.assert_row(&format!("simulation|{sweep}|*|INVALID|*|S1|sim replay --seed 5"));
+        checkout.assert_row(&format!("simulation|sim-client|*|{stored}|#|37 seeds|S1|sim replay --seed 5"));
+        checkout.expect(code, "SIM_RESULT_FILE=/dev/null out/gossip-client-sim");
     }
 }

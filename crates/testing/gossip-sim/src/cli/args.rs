@@ -6,6 +6,7 @@ use anyhow::Context;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
 use gossip_core::mutants::Planted;
+use gossip_testkit::sweep::Sweep;
 
 use crate::faults::options::{Builds, Length, Level};
 use crate::faults::{Fault, FaultSet};
@@ -14,7 +15,7 @@ use crate::world::Step;
 
 /// Deterministic simulation of a gossip-rs cluster: nodes, network, disks, clocks and workers in virtual time.
 ///
-/// Exit codes: 0 no violation, 1 a violation, 2 unknown, 254 bad arguments.
+/// Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN, 254 bad arguments.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-sim", version = gossip_flags::version::text())]
 pub(crate) struct Cli {
@@ -92,21 +93,14 @@ pub(crate) struct RunArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SweepArgs {
-    /// The fault levels to run, in order
+    /// The fault levels to run, in order. They share --seconds, and each gets --seeds
     #[arg(long, visible_alias = "level", env = "SIM_LEVEL", value_delimiter = ',', default_value = "1,2,3")]
     pub(crate) levels: Vec<Level>,
     /// Let each seed choose the kinds of faults, instead of levels
     #[arg(long)]
     pub(crate) swarm: bool,
-    /// The first seed
-    #[arg(long, env = "SIM_SEED", default_value_t = 1)]
-    pub(crate) seed: u64,
-    /// The number of seeds per level, instead of a time limit
-    #[arg(long, env = "SIM_SEEDS", value_parser = value_parser!(u64).range(1..))]
-    pub(crate) seeds: Option<u64>,
-    /// The time limit for all levels together
-    #[arg(long, default_value_t = 55, value_parser = value_parser!(u64).range(1..))]
-    pub(crate) seconds: u64,
+    #[command(flatten)]
+    pub(crate) sweep: Sweep,
     /// The run length: mixed, short, normal, or the duration of the fault phase in seconds
     #[arg(long, default_value = "mixed", value_parser = parse_lengths)]
     pub(crate) length: Lengths,
@@ -140,16 +134,10 @@ pub(crate) struct MetaArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("time", |time| time.default_value("10")))]
 pub(crate) struct MachineArgs {
-    /// The first seed
-    #[arg(long, env = "SIM_SEED", default_value_t = 1)]
-    pub(crate) seed: u64,
-    /// The number of seeds, instead of a time limit
-    #[arg(long, env = "SIM_SEEDS", value_parser = value_parser!(u64).range(1..))]
-    pub(crate) seeds: Option<u64>,
-    /// The time limit
-    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
-    pub(crate) seconds: u64,
+    #[command(flatten)]
+    pub(crate) sweep: Sweep,
     /// The number of operations in each seed
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) operations: u64,

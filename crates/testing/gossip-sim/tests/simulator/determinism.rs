@@ -114,7 +114,7 @@ fn the_swarm_flag_overrides_a_level_from_the_environment() {
 #[test]
 fn unchecked_invariants_and_empty_runs_are_detected() {
     let plan = |seed| Plan::new(seed, Level::NoFaults, Length::Short);
-    let mut result = gossip_sim::sweep::sweep(Level::NoFaults, 1, gossip_sim::sweep::Limit::Seeds(2), plan);
+    let mut result = gossip_sim::sweep::sweep(Level::NoFaults, &gossip_testkit::sweep::Sweep::of_seeds(1, 2), plan);
     assert!(result.failures.is_empty());
     result.judged.fill(1);
     assert_eq!(result.unjudged(), Vec::<&str>::new());

@@ -77,7 +77,10 @@ fn a_seed_replays_exactly_however_thoroughly_it_is_checked() {
 #[test]
 fn a_sweep_that_misses_an_outcome_does_not_pass() {
     let (code, output) = machine("--seeds 2");
-    assert!(code == Some(2) && output.starts_with("UNKNOWN"), "{code:?} {output}");
+    assert!(
+        code == Some(2) && output.contains("never occurred") && output.ends_with("\nUNKNOWN\n"),
+        "{code:?} {output}"
+    );
 }
 
 #[cfg(feature = "mutants")]
@@ -94,6 +97,7 @@ mod mutants {
             let (code, found) = machine(&format!("--seeds 5000 --mutant {}", mutant.name()));
             assert!(code == Some(1) && !found.starts_with("VIOLATION panic"), "{}: {found}", mutant.name());
             let (_, replay) = found.rsplit_once(" machine").expect("a command to replay the seed");
+            let replay = replay.strip_suffix("\nFAIL\n").expect("the verdict comes last");
             println!("{}", replay.trim());
             let (code, replayed) = machine(replay);
             assert!(code == Some(1) && replayed.ends_with(&found), "{replay} gave {replayed}");

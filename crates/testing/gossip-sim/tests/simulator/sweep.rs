@@ -7,11 +7,12 @@ use gossip_sim::faults::Fault;
 use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::reach::RunCoverage;
 use gossip_sim::run::{Plan, run};
-use gossip_sim::sweep::{LevelResult, Limit, Requirements, has_liveness_phase, mixed, sweep, verdict};
+use gossip_sim::sweep::{LevelResult, Requirements, has_liveness_phase, mixed, sweep, verdict};
+use gossip_testkit::sweep::Sweep;
 
 fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
     let plan = |seed| Plan { liveness: has_liveness_phase(seed), ..Plan::new(seed, level, mixed(seed)) };
-    let result = sweep(level, 1, Limit::Seeds(seeds), plan);
+    let result = sweep(level, &Sweep::of_seeds(1, seeds), plan);
     let failures: Vec<String> = result.failures.iter().map(|(plan, what)| format!("{plan}: {what}")).collect();
     assert!(failures.is_empty(), "{} of {seeds} seeds failed:\n{}", result.failed, failures.join("\n"));
     assert_eq!(result.seeds, seeds);
@@ -66,7 +67,7 @@ fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
     assert!(excluded(Level::CommonFaults).count() > 0 && excluded(Level::AllFaults).count() == 0);
     let none = Requirements { coverage: false, judged: false };
     for level in [Level::NoFaults, Level::CommonFaults] {
-        let plain = || sweep(level, 1, Limit::Seeds(1), |seed| Plan::new(seed, level, mixed(seed)));
+        let plain = || sweep(level, &Sweep::of_seeds(1, 1), |seed| Plan::new(seed, level, mixed(seed)));
         assert_eq!(verdict(&[plain()], none).0, Validity::True);
         let (found, messages) = verdict(&[plain()], Requirements { coverage: true, ..none });
         assert!(found == Validity::False && messages[0].contains("never reached"), "{messages:?}");
@@ -88,7 +89,7 @@ fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
 fn a_kind_of_call_may_fail_throughout_one_seed_but_not_throughout_a_sweep() {
     // This seed sets the run's limit only before the first election.
     let plan = |seed| Plan::new(seed, Level::NoFaults, Length::Short);
-    let mut results = [sweep(Level::NoFaults, 186_083_410, Limit::Seeds(1), plan)];
+    let mut results = [sweep(Level::NoFaults, &Sweep::of_seeds(186_083_410, 1), plan)];
     let verdict_of = |results: &[LevelResult]| verdict(results, Requirements { coverage: false, judged: false });
     assert_eq!(verdict_of(&results).0, Validity::True);
 
