@@ -4,6 +4,7 @@ mod jepsen_options;
 mod list;
 mod machine;
 mod many;
+mod mutants;
 pub mod options;
 mod repeat;
 mod shrink;
@@ -22,7 +23,8 @@ use gossip_testkit::rng::Stream;
 use gossip_testkit::shell::quoted;
 use tokio::sync::watch;
 
-use self::many::{AllArgs, MutantArgs};
+use self::many::AllArgs;
+use self::mutants::MutantArgs;
 use self::options::{RunArgs, Spec};
 use self::shrink::ShrinkArgs;
 use self::signals::stop_signal;
@@ -158,7 +160,7 @@ async fn run(cli: Cli) -> u8 {
         Command::Analyze { folder } => stored::analyze(&folder),
         Command::Shrink(args) => shrink::run(&args).await,
         Command::Serve(args) => stored::serve(&args).await,
-        Command::Mutants(args) => many::planted(&args).await,
+        Command::Mutants(args) => mutants::planted(&args).await,
         Command::Check { file, gossip_bound } => Ok(check(&file, gossip_bound)),
         Command::Plan(args) => Ok(args.spec().map_or_else(|line| refuse(&line), |spec| jepsen::plan(&spec))),
         Command::Judge { folder } => jepsen::judge(&folder),

@@ -11,9 +11,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use gossip_check::judge::Validity;
 use gossip_check::report::stdout;
+use gossip_testkit::mutants::search::{Attempt, CONTROL, HEADER, Search, Searches};
 use gossip_testkit::mutants::{NO_USEFUL_SEED, Planted};
 use gossip_testkit::schedule::{Nemesis, Planner, Shape};
-use serde::{Deserialize, Serialize};
 
 use crate::jepsen::{self, Outcome, Runner};
 use crate::plan::{self, Run};
@@ -21,9 +21,6 @@ use crate::pool::{self, Next};
 use crate::rows::{self, Verdict};
 use crate::settings::{self, BadInput};
 use crate::{process, results};
-
-/// The name of a run without a bug.
-pub(crate) const CONTROL: &str = "control";
 
 /// The argument that selects the bugs of the main properties.
 pub(crate) const PROPERTIES: &str = "properties";
@@ -34,98 +31,6 @@ const DEFAULT_NODES: usize = 5;
 const DEFAULT_SECONDS: u64 = 60;
 /// The most seeds that such a bug may need.
 const PROPERTY_TRIES: u64 = 3;
-
-const HEADER: &str = "| mutant | workload | nemesis | caught by | seed | seconds | checkers that caught it alone |\n| --- | --- | --- | --- | --- | --- | --- |\n";
-
-/// The result file of a search for planted bugs. `gossip-verify mutants` writes the same format.
-#[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Searches {
-    /// The number of bugs to test.
-    pub(crate) planned: usize,
-    pub(crate) mutants: Vec<Search>,
-}
-
-impl Searches {
-    pub(crate) fn table(&self) -> String {
-        HEADER.to_owned() + &self.mutants.iter().map(Search::table_row).collect::<String>()
-    }
-}
-
-/// The attempts to catch one planted bug, or a control run without a bug.
-#[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Search {
-    pub(crate) name: String,
-    pub(crate) workload: String,
-    pub(crate) nemesis: String,
-    /// Absent in the local tier, which uses three.
-    pub(crate) nodes: Option<usize>,
-    /// For a bug, PASS means caught and FAIL means missed.
-    pub(crate) verdict: Validity,
-    /// The guarantees that a run violated.
-    pub(crate) violated: Vec<String>,
-    /// The checkers whose own verdict on that run was FAIL.
-    #[serde(default)]
-    pub(crate) failed_checkers: Vec<String>,
-    /// The checkers that had to find the bug themselves, and did not.
-    #[serde(default)]
-    silent_checkers: Vec<String>,
-    /// The main properties whose row failed in that run.
-    #[serde(default)]
-    pub(crate) failed_properties: Vec<String>,
-    /// The reason of each run that had no verdict.
-    #[serde(default)]
-    pub(crate) unknown_runs: Vec<String>,
-    /// Why the verdict is UNKNOWN.
-    pub(crate) reason: String,
-    /// The seed of the last run.
-    pub(crate) seed: Option<u64>,
-    pub(crate) seconds: f64,
-}
-
-impl Search {
-    /// Adds a run to the search, and returns the run's verdict.
-    fn note(&mut self, Try { seed, outcome, seconds }: Try) -> Validity {
-        self.seed = Some(seed.into());
-        self.seconds += seconds;
-        self.reason = rows::note(&outcome.earlier, outcome.notes.clone());
-        self.unknown_runs.extend(outcome.earlier);
-        if outcome.status == Validity::Unknown {
-            self.unknown_runs.push(outcome.notes.join("; "));
-        }
-        if let Some(result) = outcome.result.filter(|result| !result.violated.is_empty()) {
-            self.violated = result.violated;
-            self.failed_checkers = result.failed_checkers;
-            self.failed_properties = result.failed_properties;
-        }
-        outcome.status
-    }
-
-    /// The text of the table's "caught by" cell.
-    pub(crate) fn describe(&self) -> String {
-        let violated = self.violated.join(" ");
-        match (self.name == CONTROL, self.verdict) {
-            (true, Validity::True) => "PASS".into(),
-            (true, Validity::False) => format!("**FAIL** {violated}"),
-            (true, Validity::Unknown) => format!("**UNKNOWN** {}", self.reason),
-            (false, Validity::True) => violated,
-            (false, Validity::False) if violated.is_empty() => "**missed**".into(),
-            (false, Validity::False) if !self.silent_checkers.is_empty() => {
-                format!("**missed** by {} (violated: {violated})", self.silent_checkers.join(" and "))
-            }
-            (false, Validity::False) => format!("**missed** (violated: {violated})"),
-            (false, Validity::Unknown) => format!("**unproven**: {}", self.reason),
-        }
-    }
-
-    fn table_row(&self) -> String {
-        let Search { name, workload, nemesis, seconds, .. } = self;
-        let seed = self.seed.map_or("-".into(), |seed| seed.to_string());
-        let is_caught = self.verdict == Validity::True && name != CONTROL && !self.failed_checkers.is_empty();
-        let checkers = if is_caught { self.failed_checkers.join(", ") } else { "-".into() };
-        let [caught_by, checkers] = [self.describe(), checkers].map(|cell| cell.replace('\n', " ").replace('|', "/"));
-        format!("| {name} | {workload} | {nemesis} | {caught_by} | {seed} | {seconds:.0} | {checkers} |\n")
-    }
-}
 
 /// Implements `tools/jepsen-mutants`.
 pub(crate) fn command(names: &[String]) -> Result<Validity> {
@@ -234,57 +139,21 @@ impl Searcher {
     fn control(&self, runner: &mut Runner, bug: &Planted) -> Search {
         let mut search = self.undecided(CONTROL, bug);
         for attempt in self.tries(runner, CONTROL, bug) {
-            let is_repeatable = attempt.outcome.is_repeatable;
-            let status = search.note(attempt);
-            if !is_repeatable {
-                return Search { verdict: status, ..search };
+            search.add(&attempt);
+            if attempt.verdict != Validity::Unknown || attempt.ends_search {
+                return Search { verdict: attempt.verdict, ..search };
             }
         }
         search
     }
 
-    /// Tries seeds until one catches the bug, or a run is unexplained. The bug counts as missed only if some run had a
-    /// verdict.
     fn search(&self, runner: &mut Runner, bug: &Planted) -> Search {
-        let mut search = self.undecided(&bug.label(), bug);
-        let mut decided = false;
-        for attempt in self.tries(runner, bug.name, bug) {
-            let failed = attempt.outcome.result.as_ref().filter(|result| bug.is_caught_by(result));
-            if let Some(result) = failed {
-                search.silent_checkers = bug.silent_checkers(result).into_iter().map(str::to_owned).collect();
-            }
-            let is_caught = failed.is_some() && search.silent_checkers.is_empty();
-
-            let is_repeatable = attempt.outcome.is_repeatable;
-            let status = search.note(attempt);
-            if status == Validity::Unknown && !is_repeatable {
-                return search;
-            }
-            if status == Validity::False && is_caught {
-                return Search { verdict: Validity::True, ..search };
-            }
-            decided |= status != Validity::Unknown;
-        }
-
-        if decided && !process::is_interrupted() { Search { verdict: Validity::False, ..search } } else { search }
+        let attempts = self.tries(runner, bug.name, bug);
+        self.undecided(&bug.label(), bug).run(bug, bug.checkers, attempts, process::is_interrupted)
     }
 
     fn undecided(&self, name: &str, bug: &Planted) -> Search {
-        Search {
-            name: name.into(),
-            workload: bug.workload.name().into(),
-            nemesis: bug.nemesis.name().into(),
-            nodes: Some(self.run_of(bug).nodes),
-            verdict: Validity::Unknown,
-            violated: Vec::new(),
-            failed_checkers: Vec::new(),
-            silent_checkers: Vec::new(),
-            failed_properties: Vec::new(),
-            unknown_runs: Vec::new(),
-            reason: "interrupted".into(),
-            seed: None,
-            seconds: 0.0,
-        }
+        Search::new(name, bug, self.run_of(bug).nodes)
     }
 
     /// Bugs with the same key share a control run.
@@ -318,7 +187,7 @@ impl Searcher {
     }
 
     /// A lazy iterator that executes one run for each item consumed.
-    fn tries<'a>(&'a self, runner: &'a mut Runner, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
+    fn tries<'a>(&'a self, runner: &'a mut Runner, name: &'a str, bug: &Planted) -> impl Iterator<Item = Attempt> + 'a {
         let run = self.run_of(bug);
         let interval = bug.interval;
         // Controls that differ only in their length or interval have the same seeds, and may run at the same time.
@@ -337,7 +206,7 @@ impl Searcher {
 
             let file_name = format!("{prefix}-{}-{}-{seed}", run.workload, run.nemesis);
             let outcome = runner.run(&self.out, &file_name, run.seconds, &options);
-            Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }
+            attempt(seed, outcome, started.elapsed().as_secs_f64())
         })
     }
 }
@@ -347,9 +216,13 @@ fn runs_alone(bug: &&Planted) -> bool {
     bug.nemesis.requires_stable_leader()
 }
 
-/// One run of a search.
-struct Try {
-    seed: u32,
-    outcome: Outcome,
-    seconds: f64,
+/// Only a run with too little evidence may be followed by another seed, as it may be repeated.
+fn attempt(seed: u32, outcome: Outcome, seconds: f64) -> Attempt {
+    let Outcome { status, result, notes, earlier, is_repeatable } = outcome;
+    let is_unknown = status == Validity::Unknown;
+    let reason = rows::note(&earlier, notes.clone());
+    let mut unknown_runs = earlier;
+    unknown_runs.extend(is_unknown.then(|| notes.join("; ")));
+    let ends_search = is_unknown && !is_repeatable;
+    Attempt { seed: seed.into(), seconds, verdict: status, result, reason, unknown_runs, ends_search }
 }

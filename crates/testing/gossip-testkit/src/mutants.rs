@@ -12,6 +12,8 @@
 //! `outsider-believed` needs a second cluster with the same flags.
 //! `change-commit-not-stored` needs a crash just after a membership change.
 
+pub mod search;
+
 use gossip_check::guarantees::Invariant::{self, A1, A2, A3, A4, A5, G1, G2, L, S1, S2, S3, S4, S5, S6, S7, S8, S9};
 
 use crate::record::result::{Check, RunResult};
@@ -76,14 +78,6 @@ impl Planted {
     /// The same bug, which these checks of the running nodes may find instead.
     const fn or(self, cluster_checks: &'static [Check]) -> Planted {
         Planted { cluster_checks, ..self }
-    }
-
-    /// The [`Planted::checkers`] that did not find the bug themselves in a Jepsen run.
-    pub fn silent_checkers(&self, result: &RunResult) -> Vec<&'static str> {
-        let has_found = |checker: &str, id: &Invariant| {
-            result.violated_by_checker.get(checker).is_some_and(|ids| ids.iter().any(|found| found == id.id()))
-        };
-        self.checkers.iter().filter(|(checker, id)| !has_found(checker, id)).map(|(checker, _)| *checker).collect()
     }
 
     /// The same bug, which these checkers must find in Jepsen.

@@ -1,4 +1,4 @@
-//! The commands that execute multiple runs: `test-all` and `mutants`.
+//! The command `test-all`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::{Display, Write as _};
@@ -7,10 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::Args;
-use futures::{StreamExt, stream};
 use gossip_check::judge::Validity;
 use gossip_check::report::{stderr, stdout};
-use gossip_testkit::mutants::{self, Planted};
 use gossip_testkit::record::store::Folder;
 use gossip_testkit::rng::{Stream, fresh_seed};
 use gossip_testkit::schedule::Nemesis;
@@ -51,28 +49,6 @@ pub struct AllArgs {
     result_file: Option<PathBuf>,
 }
 
-/// The options of `mutants`.
-#[derive(Args, Clone, Debug)]
-pub struct MutantArgs {
-    /// Only these bugs
-    #[arg(long, value_delimiter = ',')]
-    only: Vec<String>,
-    /// Only the bugs that `make test-all` looks for
-    #[arg(long)]
-    quick: bool,
-    /// Seeds tried before a bug counts as missed
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
-    tries: u32,
-    /// The number of bugs that are tested at once
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
-    jobs: u16,
-    /// Also write the table to this file, as JSON
-    #[arg(long, value_name = "FILE")]
-    result_file: Option<PathBuf>,
-    #[command(flatten)]
-    common: CommonArgs,
-}
-
 /// One line of a summary.
 struct Row {
     spec: Spec,
@@ -96,19 +72,19 @@ impl Row {
 }
 
 /// The reasons for the run's verdict, and the first file that could not be stored.
-fn reasons(outcome: &Outcome) -> Vec<String> {
+pub(super) fn reasons(outcome: &Outcome) -> Vec<String> {
     let unwritten = outcome.unwritten.first().map(|line| format!("failed to save: {line}"));
     outcome.result.reasons.iter().cloned().chain(unwritten).collect()
 }
 
 /// Writes the file specified by `--result-file`, if any.
-fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), String> {
+pub(super) fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), String> {
     let Some(file) = file else { return Ok(()) };
     std::fs::write(file, format!("{result:#}\n")).map_err(|error| format!("--result-file {}: {error}", file.display()))
 }
 
 /// A file that cannot be written does not change the verdict.
-fn warn_if_not_stored(written: Result<(), impl Display>) {
+pub(super) fn warn_if_not_stored(written: Result<(), impl Display>) {
     written.unwrap_or_else(|error| stderr::line(format_args!("gossip-verify: failed to save: {error:#}")));
 }
 
@@ -286,137 +262,4 @@ impl Summary {
         });
         json!({ "master_seed": self.master, "planned": self.total, "runs": runs.collect::<Vec<_>>() })
     }
-}
-
-/// Checks that each planted bug is caught.
-pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
-    if let Some(name) = args.only.iter().find(|name| mutants::ALL.iter().all(|row| row.name != **name)) {
-        let known: Vec<&str> = mutants::ALL.iter().map(|row| row.name).collect();
-        return Ok(refuse(&format!("--only {name}: no such bug\n  valid: {}", known.join(", "))));
-    }
-
-    let wanted = |row: &&Planted| {
-        (args.only.is_empty() || args.only.iter().any(|name| name == row.name)) && (!args.quick || row.always)
-    };
-    let bugs: Vec<&Planted> = mutants::ALL.iter().filter(wanted).collect();
-    if bugs.is_empty() {
-        return Ok(refuse("--quick excludes every bug that --only selects"));
-    }
-
-    let mut results = Vec::new();
-    let write = |results: &[serde_json::Value]| {
-        write_result(args.result_file.as_deref(), &json!({ "planned": bugs.len(), "mutants": results }))
-    };
-    if let Err(line) = bugs.iter().try_for_each(|bug| spec(bug, args, 0)?.probe()).and_then(|()| write(&results)) {
-        return Ok(refuse(&line));
-    }
-
-    let stop = stop_signal()?;
-    stdout::line("| mutant | workload | nemesis | caught by | seed | seconds |\n|---|---|---|---|---|---|");
-    let mut worst = Validity::True;
-    let machine = Machine::default();
-    let start = |bug: &'static Planted| {
-        let args = args.clone();
-        let machine = machine.clone();
-        let stop = stop.clone();
-        tokio::spawn(async move {
-            let _reservation = machine.reserve(bug.nemesis).await;
-            let begun = Instant::now();
-            let mut unknown_runs = Vec::new();
-            let found = search(bug, &args, &stop, &mut unknown_runs).await;
-            (bug, found, unknown_runs, begun.elapsed().as_secs_f64())
-        })
-    };
-
-    let mut searches = stream::iter(bugs.iter().copied()).map(start).buffer_unordered(args.jobs.into());
-    while let Some(finished) = searches.next().await {
-        let (bug, (search, seed), unknown_runs, seconds) = finished?;
-        let (validity, cell, (violated, checkers, properties), reason) = match search {
-            Search::Caught(ids, checkers, properties) => {
-                (Validity::True, ids.join(" "), (ids, checkers, properties), String::new())
-            }
-            Search::Missed => (Validity::False, "**missed**".into(), Default::default(), String::new()),
-            Search::Unknown(why) => (Validity::Unknown, format!("unknown: {why}"), Default::default(), why),
-        };
-        worst = worst.max(validity);
-
-        let Planted { name, workload, nemesis, .. } = bug;
-        stdout::line(format_args!(
-            "| {name} | {} | {} | {cell} | {seed} | {seconds:.0} |",
-            workload.name(),
-            nemesis.name()
-        ));
-        results.push(json!({
-            "name": name, "workload": workload.name(), "nemesis": nemesis.name(), "verdict": validity,
-            "violated": violated, "failed_checkers": checkers, "reason": reason, "seed": seed, "seconds": seconds,
-            "failed_properties": properties, "unknown_runs": unknown_runs,
-        }));
-        warn_if_not_stored(write(&results));
-    }
-    Ok(worst.exit_code())
-}
-
-/// The result of trying to catch a planted bug.
-enum Search {
-    /// The bug was caught. Contains the guarantees that it violated, and the checkers and main properties that failed.
-    Caught(Vec<String>, Vec<String>, Vec<String>),
-    /// Every seed was run, and none exposed the bug.
-    Missed,
-    /// Some seed could not be run, or no run had a verdict.
-    Unknown(String),
-}
-
-fn spec(row: &Planted, args: &MutantArgs, seed: u64) -> Result<Spec, String> {
-    let spec = args.common.spec(row.workload, row.nemesis, seed)?;
-    let planner = row.planner(spec.planner);
-    Ok(Spec { mutant: Some(row.name.into()), planner, time_limit: spec.time_limit.max(row.min_time_limit), ..spec })
-}
-
-/// Tries seeds until a run violates a guarantee that the bug is known to break. Adds the reason of each run without a
-/// verdict to `unknown_runs`.
-async fn search(
-    row: &Planted,
-    args: &MutantArgs,
-    stop: &watch::Receiver<bool>,
-    unknown_runs: &mut Vec<String>,
-) -> (Search, u64) {
-    let spec = match spec(row, args, 0) {
-        Ok(spec) => spec,
-        Err(line) => return (Search::Unknown(line), 0),
-    };
-
-    let with_seed = |seed| Spec { seed, ..spec.clone() };
-    let mut stream = Stream::new(1, row.name);
-    let candidates = row.failing_seed.into_iter().chain(std::iter::repeat_with(|| stream.below(1 << 31)));
-    let seeds: Vec<u64> =
-        row.useful_seeds(candidates, |seed| with_seed(seed).schedule()).take(args.tries as usize).collect();
-    if seeds.is_empty() {
-        return (Search::Unknown(mutants::NO_USEFUL_SEED.into()), 0);
-    }
-
-    let mut seed = 0;
-    let mut harness_error = None;
-    for &next in seeds.iter().take_while(|_| !*stop.borrow()) {
-        seed = next;
-        match one(with_seed(seed), stop.clone(), &Progress::quiet()).await {
-            Ok(outcome) => {
-                if row.is_caught_by(&outcome.result) {
-                    let result = outcome.result;
-                    return (Search::Caught(result.violated, result.failed_checkers, result.failed_properties), seed);
-                }
-                if outcome.result.verdict == Validity::Unknown {
-                    unknown_runs.push(reasons(&outcome).join("; "));
-                }
-            }
-            // A cluster that cannot start does not count as catching the bug, because the cause is unknown.
-            Err(error) => {
-                unknown_runs.push(format!("harness: {error:#}"));
-                harness_error = Some(format!("{error:#}"));
-            }
-        }
-    }
-
-    let interrupted = stop.borrow().then(|| "interrupted".to_owned());
-    let undecided = if unknown_runs.len() == seeds.len() { unknown_runs.last().cloned() } else { None };
-    (interrupted.or(harness_error).or(undecided).map_or(Search::Missed, Search::Unknown), seed)
 }

@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use gossip_check::judge::Validity;
+use gossip_testkit::mutants::search::{CONTROL, Search, Searches};
 
 use super::record::{Record, missing_runs};
-use crate::jepsen_mutants::{CONTROL, KNOWN_SEED, PROPERTIES, Search, Searcher, Searches};
+use crate::jepsen_mutants::{KNOWN_SEED, PROPERTIES, Searcher};
 use crate::rows::{self, Row, Verdict};
 use crate::settings::{self, Part, Purpose};
 use crate::{counts, process};
@@ -59,7 +60,7 @@ fn rows(part: Part, searches: &Searches, repeat: &str) -> Vec<Row> {
         Row {
             checks: counts::failures(&search.violated, &search.failed_properties).join(", "),
             nemesis: search.nemesis.clone(),
-            nodes: search.nodes.unwrap_or(3).to_string(),
+            nodes: search.nodes.to_string(),
             seed: search.seed.map(|seed| seed.to_string()).unwrap_or_default(),
             seconds: Some(search.seconds.round() as u64),
             command,

@@ -143,7 +143,7 @@ fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
     // Only the first bug is expected to make a node exit.
     for (node, bug, code, rest) in [
         (CRASHES, "restart-drops-tail", 0, "caught|#|failed:node 1|crash-recovery: caught by node"),
-        (CRASHES, "fence-unchecked", 1, "MISSED|#|-|lease-exclusivity: missed"),
+        (CRASHES, "fence-unchecked", 1, "MISSED|#|failed:node 1|lease-exclusivity: missed (violated: node)"),
         (DISK_FULL, "fence-unchecked", 2, "unproven|#|-|lease-exclusivity: unproven: *"),
     ] {
         let checkout = checkout(node);
@@ -161,7 +161,7 @@ fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
 fn concurrent_searches_each_get_their_own_verdict() {
     let checkout = checkout(CRASHES);
     let output = checkout.expect(1, "tools/mutants --jobs 2 --tries 1 --only fence-unchecked,restart-drops-tail");
-    assert_line(&output, "| fence-unchecked | * | **missed** | *");
+    assert_line(&output, "| fence-unchecked | * | **missed** (violated: node) | *");
     assert_line(&output, "| restart-drops-tail | * | node | *");
     checkout.expect(254, "tools/mutants --jobs 0");
 }
