@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use gossip_testkit::mutants::{Tier, entries};
 use gossip_testkit::sweep::Results;
 use tempfile::TempDir;
 
@@ -111,11 +112,8 @@ fn a_node_that_applies_an_entry_differently_stops_serving() {
 /// Each sweep ends with its first failure.
 #[test]
 fn the_faults_of_a_clusters_life_are_found() {
-    for (mutant, words) in [
-        ("lone-founder-starts-again", "VIOLATION"),
-        ("outsider-believed", "it exited"),
-        ("change-commit-not-stored", "had no leader"),
-    ] {
+    for (mutant, tier) in entries() {
+        let Tier::Lifecycle(words) = tier else { continue };
         let output = Folder::new().run(1, &format!("sweep --lifecycle --seeds 100 --mutant {mutant}"));
         assert!(output.contains(words), "{mutant}: {output}");
     }

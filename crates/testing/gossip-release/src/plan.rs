@@ -298,7 +298,7 @@ pub(crate) fn reconfiguration_run(seconds: u64) -> Run {
 /// The bugs that the Jepsen tier must catch.
 pub(crate) fn jepsen_mutants() -> impl Iterator<Item = &'static Planted> {
     let in_both_tiers = mutants::ALL.iter().filter(|bug| bug.is_for_jepsen());
-    mutants::OF_PROPERTIES.iter().chain(in_both_tiers).chain(mutants::ONLY_IN_JEPSEN)
+    mutants::OF_PROPERTIES.iter().chain(in_both_tiers).chain(mutants::ONLY_IN_JEPSEN.iter())
 }
 
 /// Derives a seed from the master seed and a run's key alone, so a subset of the matrix uses the same seeds as the full

@@ -44,8 +44,8 @@ pub(super) fn caught(guarantee: Property, rows: &[Row]) -> Vec<&'static str> {
     let bug_of = |row: &Row| {
         mutants::OF_PROPERTIES
             .iter()
-            .chain(mutants::ALL)
-            .chain(mutants::ONLY_IN_JEPSEN)
+            .chain(mutants::ALL.iter())
+            .chain(mutants::ONLY_IN_JEPSEN.iter())
             .find(|bug| bug.label() == row.what)
     };
     rows::distinct(caught.filter_map(bug_of).filter(|bug| is_target_of(guarantee, bug)).map(|bug| bug.name))

@@ -12,103 +12,32 @@ use gossip_sim::invariants::{Rule, Violation};
 use gossip_sim::run::{Plan, run};
 use gossip_sim::shrink::shrink;
 use gossip_sim::sweep::mixed;
+use gossip_testkit::mutants::{Tier, entries};
 
-/// A planted bug, its fault level, and the rules of which one must catch it.
-type Row = (Mutant, Level, &'static [&'static str]);
+/// A planted bug, its fault level, and the rules of which one must catch it. Spaces separate them.
+type Row = (Mutant, Level, &'static str);
 
 use Level::{AllFaults, CommonFaults, NoFaults};
 use Mutant as M;
 
-/// The bugs to catch with all checks enabled, other than those in [`table`].
-const ALL: &[Row] = &[
-    (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
-    (M::ExpiryUnchecked, NoFaults, &["S1"]),
-    (M::ExpiryOffByOne, NoFaults, &["S1", "state"]),
-    (M::UnparkKeepsFence, NoFaults, &["S2"]),
-    (M::CancelDoesNotFence, NoFaults, &["S3"]),
-    (M::CompleteRunIgnoresActive, NoFaults, &["S3"]),
-    (M::ResidualOverlaps, NoFaults, &["S4"]),
-    (M::RunOfClaimIgnored, NoFaults, &["S1", "S3", "S4", "state"]),
-    (M::OpLogAfterLease, NoFaults, &["S5"]),
-    (M::OpIdConflictUnchecked, NoFaults, &["S5"]),
-    (M::CursorLeavesRange, NoFaults, &["S7"]),
-    (M::SplitMovesCursor, NoFaults, &["S7"]),
-    (M::EndCountsAsInside, NoFaults, &["S4", "S7"]),
-    (M::ReleaseForgetsCursor, NoFaults, &["S7"]),
-    (M::LimitOffByOne, NoFaults, &["S1"]),
-    (M::LimitCountsExpired, NoFaults, &["state"]),
-    (M::ActiveShardSkippable, NoFaults, &["S3"]),
-    (M::LiveRunDeletable, NoFaults, &["S3"]),
-    (M::FailedRunUndeletable, NoFaults, &["state"]),
-    (M::FailedRunReadsCancelled, NoFaults, &["S3"]),
-    (M::HolderCountsFromAnswer, CommonFaults, &["S1"]),
-    // A stale listing can also omit a shard that the operator needs to finish the run.
-    (M::StaleRead, CommonFaults, &["L", "S3", "S6", "S7", "S8"]),
-    (M::WallClockLease, CommonFaults, &["S1", "S6", "lease-clock"]),
-    (M::AckBeforeCommit, NoFaults, &["applied-prefix"]),
-    // A waiter that is rejected again gets its response before the end of its wait.
-    (M::WaiterGrantedUnasked, NoFaults, &["A3", "applied-prefix"]),
-    (M::AckBeforeSync, CommonFaults, &["disk"]),
-    (M::RestartDropsTail, CommonFaults, &["applied-prefix", "stopped"]),
-    (M::LeaseBasedRead, CommonFaults, &["L", "S3", "S7", "S8"]),
-    // Lost entries can also keep a run from finishing.
-    (M::SetBackUnnoticed, AllFaults, &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"]),
-    (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
-    // A node that accepted an outdated metadata entry may forward it.
-    // Its peers reject that message, which fails a simulator assertion.
-    (M::OlderFactOverwrites, CommonFaults, &["G1", "panic"]),
-];
+fn named(name: &str) -> Mutant {
+    *Mutant::ALL.iter().find(|mutant| mutant.name() == name).expect("the core has this bug")
+}
 
-/// The bugs that the history checker must catch on its own. It reports the first response that differs from the model,
-/// which may be a side effect of the bug. These bugs are excluded:
-///
-/// * `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked` stop the core or make
-///   replicas diverge long before a worker notices.
-/// * `empty-learner-votes` and `set-back-unnoticed` are only visible if a second node is lost at the same moment.
-/// * `restore-keeps-fences`: the simulated workers never use the restored cluster.
-/// * `lease-length-unchecked` and `command-before-level`:
-///   histories record neither malformed requests nor the cluster level.
-const BLIND: &[Row] = &[
-    (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
-    (M::FenceUnchecked, NoFaults, &["L", "S1", "S2"]),
-    (M::AcquireIgnoresLiveLease, NoFaults, &["S1"]),
-    (M::ExpiryUnchecked, NoFaults, &["S1", "S2"]),
-    (M::ExpiryOffByOne, NoFaults, &["L", "S1", "S2"]),
-    (M::UnparkKeepsFence, NoFaults, &["S2"]),
-    (M::CancelDoesNotFence, NoFaults, &["S3"]),
-    (M::DoneIsAcquirable, NoFaults, &["S3"]),
-    (M::CompleteRunIgnoresActive, NoFaults, &["L", "S3"]),
-    (M::SplitDropsBoundary, NoFaults, &["S4"]),
-    (M::ResidualOverlaps, NoFaults, &["S4"]),
-    (M::RunOfClaimIgnored, NoFaults, &["L", "S1", "S2", "S3", "S4"]),
-    (M::OpLogForgotten, NoFaults, &["L", "S5"]),
-    (M::OpLogAfterLease, NoFaults, &["S5"]),
-    (M::OpIdConflictUnchecked, NoFaults, &["S4", "S5"]),
-    (M::CursorMovesBack, NoFaults, &["S7"]),
-    (M::CursorLeavesRange, NoFaults, &["S7"]),
-    (M::EndCountsAsInside, NoFaults, &["S4", "S7"]),
-    (M::ReleaseForgetsCursor, NoFaults, &["S2", "S7"]),
-    (M::LimitOffByOne, NoFaults, &["S1"]),
-    (M::LimitCountsExpired, NoFaults, &["L"]),
-    (M::ActiveShardSkippable, NoFaults, &["S3"]),
-    (M::LiveRunDeletable, NoFaults, &["S2", "S3"]),
-    (M::FailedRunUndeletable, NoFaults, &["L"]),
-    (M::FailedRunReadsCancelled, NoFaults, &["S3"]),
-    (M::EndedRunForgotten, NoFaults, &["S8"]),
-    (M::SplitMovesCursor, NoFaults, &["S7"]),
-    (M::HolderCountsFromAnswer, CommonFaults, &["S1"]),
-    (M::StaleRead, CommonFaults, &["L", "S2", "S3", "S6", "S7", "S8"]),
-    (M::SnapshotWithoutOpLog, CommonFaults, &["S1", "S2", "S3", "S5"]),
-    (M::LeaseClockRestarts, CommonFaults, &["S1"]),
-    (M::WallClockLease, CommonFaults, &["S1"]),
-    // A registered run that was lost appears in no final read.
-    (M::AckBeforeCommit, NoFaults, &["S2", "S3", "S6", "S8"]),
-    (M::WaiterGrantedUnasked, NoFaults, &["L", "S1", "S3", "S7"]),
-    (M::RestartDropsTail, CommonFaults, &["S1", "S2", "S3", "S7"]),
-    (M::LeaseBasedRead, CommonFaults, &["L", "S2", "S3", "S7", "S8"]),
-    (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
-    (M::OlderFactOverwrites, CommonFaults, &["G1"]),
-];
+/// The bugs to catch with all checks, or by the history checker alone.
+fn rows(blind: bool) -> Vec<Row> {
+    let row = |(name, tier)| match (tier, blind) {
+        (Tier::Simulator(level, rules), false) | (Tier::History(level, rules), true) => {
+            Some((named(name), [NoFaults, CommonFaults, AllFaults][usize::from(level) - 1], rules))
+        }
+        _ => None,
+    };
+    entries().filter_map(row).collect()
+}
+
+fn is_among(rule: &str, rules: &str) -> bool {
+    rules.split(' ').any(|other| other == rule)
+}
 
 /// The number of independent seed series. A search must catch the bug in each.
 const SERIES: u64 = 3;
@@ -134,7 +63,7 @@ fn search_series(row: &Row, blind: bool, series: u64) -> Result<u64, String> {
 
     let mut other_failures = Vec::new();
     for (seed, rule) in failures.take(MAX_FAILURES) {
-        if rules.contains(&rule) {
+        if is_among(rule, rules) {
             println!("{name}, level {level}: caught by {rule} after {} seeds", seed - start);
             return Ok(seed);
         }
@@ -149,12 +78,12 @@ fn search(row: &Row, blind: bool) -> Result<u64, String> {
     Ok(seeds[0])
 }
 
-fn check(table: &[Row], blind: bool, seeds_file: &str) {
+fn check(blind: bool, seeds_file: &str) {
     let known = failing_seeds::read(seeds_file);
     let mut failing = BTreeMap::new();
     let mut problems = Vec::new();
-    for row @ (mutant, _, rules) in table {
-        let still_fails = |seed: &u64| caught_by(row, *seed, blind).is_some_and(|rule| rules.contains(&rule));
+    for row @ (mutant, _, rules) in &rows(blind) {
+        let still_fails = |seed: &u64| caught_by(row, *seed, blind).is_some_and(|rule| is_among(rule, rules));
         let last_seed = known.get(mutant.name()).copied().filter(still_fails);
         match last_seed.map_or_else(|| search(row, blind), Ok) {
             Ok(seed) => {
@@ -164,33 +93,19 @@ fn check(table: &[Row], blind: bool, seeds_file: &str) {
         }
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
+    assert!(!failing.is_empty(), "the table has no such bug");
     failing_seeds::update(seeds_file, &failing);
 }
 
 #[test]
 fn every_planted_bug_is_caught_by_its_rule() {
-    check(ALL, false, "all-checks.txt");
+    check(false, "all-checks.txt");
 }
 
 #[test]
 fn history_checker_alone_catches_client_visible_bugs() {
-    check(BLIND, true, "history-checker.txt");
+    check(true, "history-checker.txt");
 }
-
-/// The bugs that only stall the service, each with the guarantee that it violates.
-const STALLS: [(Mutant, Rule); 11] = [
-    (M::TakeoverUncompared, Rule::A5),
-    (M::TransferTimeIgnored, Rule::A5),
-    (M::HeartbeatsBehindEntries, Rule::A5),
-    (M::ElectionTimeoutFixed, Rule::A1),
-    (M::SlowLeaderStays, Rule::A1),
-    (M::FollowerAbandoned, Rule::A2),
-    (M::CancelBlocksQueue, Rule::A3),
-    (M::ReleaseWakesNoWaiter, Rule::A3),
-    (M::WaitEndsLate, Rule::A3),
-    (M::WaitEndsEarly, Rule::A3),
-    (M::ReadyWhileBehind, Rule::A4),
-];
 
 /// The first short run in liveness mode that fails with this bug.
 fn first_stall(mutant: Mutant) -> (Plan, Violation) {
@@ -208,9 +123,11 @@ fn first_stall(mutant: Mutant) -> (Plan, Violation) {
 
 #[test]
 fn every_stall_is_caught_by_its_guarantee() {
-    for (mutant, rule) in STALLS {
+    for (name, tier) in entries() {
+        let Tier::Stall(rule) = tier else { continue };
+        let mutant = named(name);
         let (plan, violation) = first_stall(mutant);
-        assert_eq!(violation.rule, rule, "{plan}: {violation}");
+        assert_eq!(violation.rule.name(), rule, "{plan}: {violation}");
         assert!(plan.to_string().contains(" --liveness "), "{plan}");
         assert_eq!(run(&Plan { planted: Planted::NONE, ..plan }).violation, None, "{}", mutant.name());
     }
@@ -281,8 +198,8 @@ fn shrunk_plan_is_minimal_and_still_fails() {
 
 #[test]
 fn search_fails_unless_an_expected_rule_catches_the_bug() {
-    assert!(search(&(M::SplitDropsBoundary, NoFaults, &["S4"]), true).is_ok());
+    assert!(search(&(M::SplitDropsBoundary, NoFaults, "S4"), true).is_ok());
 
-    let problem = search(&(M::SplitDropsBoundary, NoFaults, &["S1"]), true).unwrap_err();
+    let problem = search(&(M::SplitDropsBoundary, NoFaults, "S1"), true).unwrap_err();
     assert_eq!(problem.matches("S4").count(), MAX_FAILURES, "{problem}");
 }

@@ -85,17 +85,15 @@ fn a_sweep_that_misses_an_outcome_does_not_pass() {
 
 #[cfg(feature = "mutants")]
 mod mutants {
-    use gossip_core::mutants::Mutant;
+    use gossip_testkit::mutants::{Tier, entries};
 
     use super::*;
 
     #[test]
     fn the_machine_mode_catches_each_planted_bug_of_the_state_machine() {
-        // They come first in the list. The next one is a bug of consensus.
-        let own = Mutant::ALL.iter().take_while(|mutant| **mutant != Mutant::StaleRead);
-        for mutant in own.chain(&[Mutant::ClaimsIgnoreTurns]) {
-            let (code, found) = machine(&format!("--seeds 5000 --mutant {}", mutant.name()));
-            assert!(code == Some(1) && !found.starts_with("VIOLATION panic"), "{}: {found}", mutant.name());
+        for (mutant, _) in entries().filter(|(_, tier)| matches!(tier, Tier::Machine)) {
+            let (code, found) = machine(&format!("--seeds 5000 --mutant {mutant}"));
+            assert!(code == Some(1) && !found.starts_with("VIOLATION panic"), "{mutant}: {found}");
             let (_, replay) = found.rsplit_once(" machine").expect("a command to replay the seed");
             let replay = replay.strip_suffix("\nFAIL\n").expect("the verdict comes last");
             println!("{}", replay.trim());
