@@ -20,3 +20,4 @@ pub use process::{Environment, Process};
 pub use settings::Settings;
 pub use watchdog::Watchdog;
 pub use wiring::Wiring;
+pub(crate) use wiring::link_state;

@@ -1,5 +1,4 @@
-//! The mechanisms that break links, disks and name resolution.
+//! The mechanisms that break disks, and the links of single hosts.
 
 pub mod hosts;
 pub mod power_loss;
-pub mod proxy;

@@ -1,5 +1,6 @@
 //! The fixture of tests with real processes: the workspace's programs, nodes, and ports and relays for them.
 
+pub mod link;
 mod node;
 mod ports;
 mod programs;

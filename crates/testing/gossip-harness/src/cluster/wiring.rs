@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_programs::link::{Link, LinkState, Rule};
 use gossip_testkit::schedule::LinkFault;
-
-use crate::faults::proxy::{Link, LinkState, Rule};
 
 /// A proxy for each directed pair of nodes: `(from, to)` carries the connections that `from` opens.
 #[derive(Debug, Default)]
@@ -98,14 +97,13 @@ impl Wiring {
     }
 }
 
-impl From<LinkFault> for LinkState {
-    fn from(how: LinkFault) -> LinkState {
-        match how {
-            LinkFault::Drop => LinkState::Drop,
-            LinkFault::Tear { after } => LinkState::Tear { after },
-            LinkFault::Delay { millis } => LinkState::Delay(Duration::from_millis(millis)),
-            LinkFault::Throttle { bytes_per_second } => LinkState::Throttle(bytes_per_second),
-        }
+/// The state of a link that has this fault.
+pub(crate) fn link_state(how: LinkFault) -> LinkState {
+    match how {
+        LinkFault::Drop => LinkState::Drop,
+        LinkFault::Tear { after } => LinkState::Tear { after },
+        LinkFault::Delay { millis } => LinkState::Delay(Duration::from_millis(millis)),
+        LinkFault::Throttle { bytes_per_second } => LinkState::Throttle(bytes_per_second),
     }
 }
 

@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_programs::link::{Link, LinkState, Rule};
 use gossip_testkit::rng::Stream;
 use tokio::time::sleep;
-
-use super::proxy::{Link, LinkState, Rule};
 
 const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hosts.so"));
 const HOSTS: usize = 4;

@@ -17,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use gossip_check::history::Value;
 use gossip_client::{Client, Error, Options, Tls};
+use gossip_programs::link::Link;
 use gossip_testkit::record::finding::Finding;
 use gossip_testkit::record::recorder::Recorder;
 use tokio::sync::watch;
@@ -27,7 +28,6 @@ use self::outcome::{output, report, stranded};
 use self::workers::{LEASE, Workers};
 use crate::cluster::{Environment, Watchdog};
 use crate::faults::power_loss::{self, Disk};
-use crate::faults::proxy::Link;
 
 /// Each scanner's read rate in MB/s.
 /// At this rate a scan takes several lease durations on any machine, and uses little CPU.

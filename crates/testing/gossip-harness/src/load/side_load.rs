@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec, Tls};
+use gossip_programs::link::Link;
 use gossip_testkit::calls::NodeAddress;
 use gossip_testkit::record::coverage::Coverage;
 use gossip_testkit::record::events::Events;
@@ -29,7 +30,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::guards::Guards;
-use crate::faults::proxy::Link;
 
 /// The state shared by all parts of the side load.
 #[derive(Clone, Debug)]

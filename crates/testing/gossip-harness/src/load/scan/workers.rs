@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use gossip_check::history::Value;
+use gossip_programs::link::{Link, LinkState, Rule};
 use gossip_testkit::record::finding::{Finding, LoadCheck};
 use gossip_testkit::record::recorder::Recorder;
 use gossip_testkit::rng::Stream;
@@ -13,7 +14,6 @@ use gossip_testkit::schedule::node_name;
 
 use crate::cluster::{Environment, Process, Watchdog};
 use crate::faults::power_loss::Disk;
-use crate::faults::proxy::{Link, LinkState, Rule};
 
 /// The lease duration of a shard.
 pub(super) const LEASE: Duration = Duration::from_secs(2);

@@ -17,6 +17,7 @@ use gossip_client::{
     Client, Consistency, Cursor, Error, Failure, Finish, LeaseGuard, LeaseOptions, Lost, Options, RunStatus, Shard,
     ShardSpec, ShardStatus,
 };
+use gossip_programs::link::{Link, LinkState, Rule};
 use gossip_testkit::record::events::Event;
 use gossip_testkit::record::finding::{Finding, LoadAllowance, LoadCheck};
 use gossip_testkit::record::recorder::{Call, FirstProcess};
@@ -24,7 +25,6 @@ use gossip_testkit::rng::Stream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
-use crate::faults::proxy::{Link, LinkState, Rule};
 
 pub(super) const WORKERS: usize = 3;
 const TENANT: &str = "guards";

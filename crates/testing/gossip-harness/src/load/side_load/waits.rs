@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use gossip_check::history::Value;
 use gossip_client::{Client, Consistency, Error, Grant, Options, Reason, ShardSpec};
+use gossip_programs::link::Link;
 use gossip_testkit::record::finding::{Finding, LoadCheck};
 use gossip_testkit::record::recorder::{FirstProcess, Recorder};
 use gossip_testkit::rng::Stream;
@@ -14,7 +15,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
-use crate::faults::proxy::Link;
 
 const TENANT: &str = "waits";
 const SHARD: &str = "only";

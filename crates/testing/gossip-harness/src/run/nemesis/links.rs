@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use gossip_check::history::Value;
+use gossip_programs::link::{LinkState, Rule};
 use gossip_testkit::schedule::{Action, ClientFault, LinkFault, PartitionShape, node_name};
 
 use super::{Nemesis, edn, names};
-use crate::cluster::Cluster;
-use crate::faults::proxy::{LinkState, Rule};
+use crate::cluster::{Cluster, link_state};
 
 /// An active link fault, and the value of its links' effect counter when it began.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ impl Nemesis {
         let links = cut.links(cluster.nodes.len());
         let value = edn(&cut.recorded_edn(how, cluster.nodes.len()));
         self.partition = Some(self.on_links(value.clone(), EffectCounter::Peers(links.clone()), cluster));
-        cluster.wiring.set_peers(how.into(), |from, to| links.contains(&(from, to)));
+        cluster.wiring.set_peers(link_state(how), |from, to| links.contains(&(from, to)));
         value
     }
 
