@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use gossip_client::{Client, Error, Grant, LeaseGuard, LeaseOptions, LeaseRef, Options};
-use gossip_programs::Relay;
+use gossip_programs::link::Link;
 use gossip_proto::errors::ErrorDetail;
 use tokio::net::TcpListener;
 use tokio::time::{self, sleep, timeout};
@@ -36,10 +36,10 @@ async fn changes(client: Client) -> Vec<u64> {
 }
 
 /// Returns a load balancer and a client that is connected to `first`, while new connections reach a healthy node.
-async fn client_left_at(first: &Node, attempt: Duration) -> (Relay, Client) {
+async fn client_left_at(first: &Node, attempt: Duration) -> (Link, Client) {
     let healthy = Node::start(vec![]).await;
-    let balancer = Relay::to(&first.address).await;
-    let client = client(&[&balancer.address], attempt);
+    let balancer = Link::open(&first.address).await.unwrap();
+    let client = client(&[&balancer.address().to_string()], attempt);
     client.status().await.unwrap();
     balancer.point_at(&healthy.address);
     (balancer, client)
@@ -96,16 +96,19 @@ async fn behind_a_balancer_a_watch_leaves_a_node_that_has_fallen_behind() {
 async fn a_connection_that_awaits_its_first_response_is_replaced_only_if_there_is_no_other_endpoint() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (silent, healthy) = (listener.local_addr().unwrap().to_string(), Node::start(vec![]).await);
-    let balancers = [Relay::to(&silent).await, Relay::to(&silent).await];
+    let balancers = [Link::open(&silent).await.unwrap(), Link::open(&silent).await.unwrap()];
     let options = Options { deadline: ATTEMPT * 10, attempt: ATTEMPT, ..Options::default() };
-    let with_two = Client::lazy(balancers.iter().map(|balancer| balancer.address.clone()).collect(), options).unwrap();
+    let with_two =
+        Client::lazy(balancers.iter().map(|balancer| balancer.address().to_string()).collect(), options).unwrap();
     acquire(&with_two, Duration::ZERO).await.unwrap_err();
     assert!(balancers.iter().all(|balancer| balancer.connections() <= 1));
 
-    let only = Relay::to(&silent).await;
-    let with_one = client(&[&only.address], ATTEMPT);
+    let only = Link::open(&silent).await.unwrap();
+    let with_one = client(&[&only.address().to_string()], ATTEMPT);
     let switch = async {
-        only.until_connected().await;
+        while only.connections() == 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         only.point_at(&healthy.address);
     };
     tokio::join!(acquire(&with_one, Duration::ZERO), switch).0.unwrap();

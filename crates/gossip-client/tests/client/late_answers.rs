@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_client::{Client, Options};
-use gossip_programs::Relay;
+use gossip_programs::link::{Link, LinkState, Rule};
 use tokio::time::sleep;
 
 use crate::support::{Node, Reply};
@@ -13,13 +13,13 @@ async fn more_late_responses_than_http2_allows_by_default_leave_the_connection_o
     const AT_ONCE: usize = 150;
     const ROUNDS: usize = 12;
     let node = Node::start(vec![]).await;
-    let relay = Relay::to(&node.address).await;
-    let client = Client::connect(vec![relay.address.clone()], Options::default()).await.unwrap();
+    let relay = Link::open(&node.address).await.unwrap();
+    let client = Client::connect(vec![relay.address().to_string()], Options::default()).await.unwrap();
     node.then(Reply::Slow(Duration::from_millis(100)));
     for _ in 0..ROUNDS {
         let call = |_| {
             tokio::spawn({
-                let client = client.pinned(&relay.address);
+                let client = client.pinned(&relay.address().to_string());
                 async move { client.status().await }
             })
         };
@@ -31,10 +31,10 @@ async fn more_late_responses_than_http2_allows_by_default_leave_the_connection_o
             sleep(Duration::from_millis(1)).await;
         }
         // The node does not receive the cancellations, so it responds.
-        relay.hold_requests(true);
+        relay.set(Rule { forward: LinkState::Hold, ..Rule::default() });
         calls.iter().for_each(|call| call.abort());
         sleep(Duration::from_millis(120)).await;
-        relay.hold_requests(false);
+        relay.set(Rule::default());
     }
     node.then(Reply::Good);
     client.status().await.unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gossip_client::{Client, Consistency, Error, Health, Member, OpId, Options};
-use gossip_programs::Relay;
+use gossip_programs::link::Link;
 use serde_json::Value;
 
 use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
@@ -124,9 +124,9 @@ async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);
     let peers = format!("n1={},n2={},n3={}", addresses[0], addresses[1], addresses[2]);
-    let to_n2 = Relay::to(&addresses[1]).await;
-    let to_n1 = Relay::to(&addresses[0]).await;
-    let detours = [format!("n2={}", to_n2.address), format!("n1={}", to_n1.address)];
+    let to_n2 = Link::open(&addresses[1]).await.unwrap();
+    let to_n1 = Link::open(&addresses[0]).await.unwrap();
+    let detours = [format!("n2={}", to_n2.address()), format!("n1={}", to_n1.address())];
     let nodes = (0..3).map(|index| {
         let mut how = vec!["--peers", &peers[..]];
         how.extend(detours.get(index).into_iter().flat_map(|detour| ["--unsafe-testing", "--peer-via", detour]));

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use gossip_client::{Client, OpId, Options};
-use gossip_programs::Relay;
+use gossip_programs::link::Link;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, scrape, until};
 
-fn peers<'a>(addresses: impl Iterator<Item = &'a String>) -> String {
-    (1..).zip(addresses).map(|(n, address)| format!("n{n}={address}")).collect::<Vec<_>>().join(",")
+fn peers(links: &[Link]) -> String {
+    (1..).zip(links).map(|(n, link)| format!("n{n}={}", link.address())).collect::<Vec<_>>().join(",")
 }
 
 async fn is_recorded(cluster: &Cluster, node: usize, address: &str) -> bool {
@@ -21,10 +21,14 @@ async fn is_recorded(cluster: &Cluster, node: usize, address: &str) -> bool {
 #[ignore = "slow"]
 async fn stale_names_are_used_while_they_work_and_never_recorded() {
     let addresses = free_addresses(3);
-    let names = [Relay::to(&addresses[0]).await, Relay::to(&addresses[1]).await, Relay::to(&addresses[2]).await];
+    let names = [
+        Link::open(&addresses[0]).await.unwrap(),
+        Link::open(&addresses[1]).await.unwrap(),
+        Link::open(&addresses[2]).await.unwrap(),
+    ];
     let rotate = |by: usize| (0..3).for_each(|n| names[n].point_at(&addresses[(n + by) % 3]));
-    let peers = peers(names.iter().map(|name| &name.address));
-    let seeds = names.each_ref().map(|name| &name.address[..]).join(",");
+    let peers = peers(&names);
+    let seeds = names.each_ref().map(|name| name.address().to_string()).join(",");
     let folder = tempfile::tempdir().unwrap();
     let start = |n: usize| {
         Node::new(folder.path(), &format!("n{}", n + 1), &addresses[n], &["--peers", &peers, "--join", &seeds])
@@ -49,19 +53,19 @@ async fn stale_names_are_used_while_they_work_and_never_recorded() {
         cluster.ready().await;
         let log = cluster.nodes[node].log();
         assert!(!log.contains("recorded a node's new address"), "{log}");
-        assert!(is_recorded(&cluster, node, &name.address).await);
+        assert!(is_recorded(&cluster, node, &name.address().to_string()).await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_advertised_name_that_resolves_late_is_recorded() {
     let mut cluster = Cluster::start(3, &[]).await;
-    let name = Relay::without_target().await;
-    cluster.nodes[2].restart_with(&["--advertise".into(), name.address.clone()]);
+    let name = Link::without_target().await.unwrap();
+    cluster.nodes[2].restart_with(&["--advertise".into(), name.address().to_string()]);
     let has_tried = |node: &Node| node.log().contains("a peer is unreachable at its advertised address");
     until("a failed check at each peer", async || cluster.nodes[..2].iter().all(has_tried)).await;
     name.point_at(&cluster.nodes[2].address);
-    until("the new address", async || is_recorded(&cluster, 2, &name.address).await).await;
+    until("the new address", async || is_recorded(&cluster, 2, &name.address().to_string()).await).await;
 }
 
 #[tokio::test]
@@ -101,8 +105,8 @@ async fn expect_healthy(cluster: &Cluster, metrics: &[String], healthy: usize) {
 async fn a_follower_that_cannot_reach_its_peers_is_reported_and_ends_its_watches() {
     let mut addresses = free_addresses(6);
     let metrics = addresses.split_off(3);
-    let links = [Relay::to(&addresses[0]).await, Relay::to(&addresses[1]).await];
-    let via = peers(links.iter().map(|link| &link.address));
+    let links = [Link::open(&addresses[0]).await.unwrap(), Link::open(&addresses[1]).await.unwrap()];
+    let via = peers(&links);
     let cluster = Cluster::spawn(addresses, &["--unsafe-testing"], None, |name| {
         let node = usize::from(name.as_bytes()[1] - b'1');
         let via = (node == 2).then(|| format!("--peer-via={via}"));

@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use gossip_client::{Consistency, OpId, ShardSpec};
-use gossip_programs::Relay;
+use gossip_programs::link::{Link, LinkState, Rule};
 use nix::sys::signal::Signal;
 use sha2::{Digest, Sha256};
 use tokio::time::sleep;
@@ -157,10 +157,10 @@ async fn a_snapshot_arrives_over_a_slow_link_while_the_leader_keeps_writing() {
     cluster.client.register_shards(OpId::random(), "large", (0..200).map(shard).collect(), true).await.unwrap();
 
     let address = free_addresses(1).remove(0);
-    let link = Relay::to(&address).await;
-    link.limit_rate(500_000);
-    cluster.client.add_node("n2", &link.address).await.unwrap();
-    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &link.address];
+    let link = Link::open(&address).await.unwrap();
+    link.set(Rule::both(LinkState::Throttle(500_000)));
+    cluster.client.add_node("n2", &link.address().to_string()).await.unwrap();
+    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &link.address().to_string()];
     let _n2 = Node::new(cluster.folder.path(), "n2", &address, &flags);
     until("the transfer", async || cluster.nodes[0].log().contains("sending a snapshot")).await;
     // Write more than a quarter of the state's size, which would normally trigger a new snapshot.

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt, stream};
 use gossip_client::{Client, Cursor, Error, LeaseGuard, LeaseOptions, OpId, Options};
+use gossip_programs::link::Callers;
 use gossip_proto::v1;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
@@ -13,8 +14,7 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 
 use crate::gossip::{Gossip, Setup, cursor_key, shard};
-use crate::link::Speed;
-use crate::network::{Cut, Network, peer_addresses};
+use crate::network::{Network, peer_addresses};
 use crate::services::Service;
 
 const CONCURRENT_REQUESTS: usize = 500;
@@ -59,7 +59,7 @@ async fn count_lost_in_outage() -> Result<usize> {
     let client = service.client(members.into_iter().map(|member| member.address).collect())?;
     create_runs(&client, SHARDS_PER_RUN).await?;
     let guards = acquire(|| Ok(client.clone()), SHARDS_PER_RUN).await?;
-    network.slow(Speed { latency: Duration::from_millis(50), time_per_byte: Duration::ZERO });
+    network.delay(Duration::from_millis(50));
 
     let lease = LeaseOptions::default().lease;
     let interval = lease / 3;
@@ -71,9 +71,9 @@ async fn count_lost_in_outage() -> Result<usize> {
     };
     let outage = async {
         sleep(interval * 4 / 5).await;
-        network.cut(Cut { from_process: Some(std::process::id()), to_node: None });
+        network.cut(Callers::Process(std::process::id()), None);
         sleep(interval).await;
-        network.cut(Cut::default());
+        network.cut(Callers::None, None);
     };
     let writes = guards.iter().enumerate().map(write).collect::<FuturesUnordered<_>>().count();
     let _ = tokio::join!(timeout(3 * lease, writes), outage, sleep(3 * lease));
@@ -115,7 +115,7 @@ async fn count_lost(leases: usize, pressure: Pressure) -> Result<usize> {
         }
         Pressure::Link(used) => {
             let bytes: usize = guards.iter().map(|guard| renewal_bytes(guard, lease)).sum();
-            network.slow(Speed { latency: Duration::ZERO, time_per_byte: interval.mul_f64(used / bytes as f64) });
+            network.narrow((bytes as f64 / used / interval.as_secs_f64()) as u64);
         }
     }
     sleep(3 * lease).await;

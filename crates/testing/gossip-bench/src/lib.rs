@@ -13,7 +13,6 @@ mod gossip_table;
 mod http;
 mod job;
 mod leases;
-mod link;
 mod load;
 mod locks;
 mod network;

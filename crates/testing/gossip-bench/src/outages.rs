@@ -6,15 +6,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use gossip_programs::link::Callers;
 use nix::sys::signal::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout_at};
 
 use crate::etcd::{Etcd, EtcdWithEqualTimeouts};
 use crate::gossip::Gossip;
-use crate::link::Speed;
 use crate::load::{Cycle, Step};
-use crate::network::{Cut, Network};
+use crate::network::Network;
 use crate::processes::{Server, on_path};
 use crate::services::{NODES, Replicated};
 
@@ -161,15 +161,13 @@ async fn measure<S: Replicated>(
 
 /// Returns the process that delays the syncs, if there is one.
 fn inject(fault: Fault, (node, server): (usize, &Server), network: &Network, log: &Path) -> Result<Option<Server>> {
-    let from_process = Some(server.pid());
+    let own_connections = Callers::Process(server.pid());
     match fault {
         Fault::Signal(signal) => server.signal(signal)?,
-        Fault::Isolate => network.cut(Cut { from_process, to_node: Some(node) }),
-        Fault::CutOutgoing => network.cut(Cut { from_process, to_node: None }),
-        Fault::Narrow => network.slow(Speed { time_per_byte: Duration::from_nanos(800), ..Speed::default() }),
-        Fault::Distant(round_trip) => {
-            network.slow(Speed { latency: Duration::from_millis(round_trip / 2), ..Speed::default() })
-        }
+        Fault::Isolate => network.cut(own_connections, Some(node)),
+        Fault::CutOutgoing => network.cut(own_connections, None),
+        Fault::Narrow => network.narrow(10_000_000 / 8),
+        Fault::Distant(round_trip) => network.delay(Duration::from_millis(round_trip / 2)),
         // A preloaded library would not reach the system calls of etcd.
         Fault::SlowSyncs => {
             let mut strace = Command::new("strace");

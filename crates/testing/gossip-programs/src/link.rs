@@ -1,9 +1,11 @@
 //! A TCP proxy for one directed link. It can drop, cut, delay and throttle traffic, and counts the effects.
+//! With a target that changes, it also stands for a load balancer or a DNS name.
 //!
 //! The proxy runs in user space, so it needs no privileges. A TCP stream cannot continue after losing bytes,
 //! so such a connection is reset when the link is restored, as if it had timed out.
 
 mod bandwidth;
+mod callers;
 mod pump;
 
 use std::io;
@@ -21,6 +23,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::bandwidth::Bandwidth;
+pub use self::callers::Callers;
 use self::pump::{DataLoss, Ended, pump, swallow};
 
 /// Runs all links, and nothing else.
@@ -43,6 +46,8 @@ pub enum LinkState {
         /// The number of bytes forwarded before the reset.
         after: u64,
     },
+    /// Bytes wait until the state changes, and none is lost.
+    Hold,
     /// Bytes arrive late, in order.
     Delay(Duration),
     /// Throughput is limited to this many bytes per second.
@@ -103,6 +108,9 @@ impl Counters {
 /// What the connections of a link share.
 #[derive(Debug, Default)]
 struct Shared {
+    target: watch::Sender<Option<String>>,
+    /// The callers whose connections hang.
+    hung: watch::Sender<Callers>,
     counters: Counters,
     forward: Bandwidth,
     backward: Bandwidth,
@@ -123,20 +131,46 @@ impl Link {
     ///
     /// # Errors
     /// No port can be bound, or the runtime cannot start.
-    pub async fn open(target: SocketAddr) -> io::Result<Link> {
+    pub async fn open(target: impl ToString) -> io::Result<Link> {
+        let link = Link::without_target().await?;
+        link.point_at(target);
+        Ok(link)
+    }
+
+    /// A link that closes each connection until it gets a target.
+    ///
+    /// # Errors
+    /// As for [`Link::open`].
+    pub async fn without_target() -> io::Result<Link> {
         let runtime = RUNTIME.as_ref().map_err(io::Error::other)?;
         // A socket belongs to the runtime that opens it.
         let listener = runtime.spawn(TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0))).await??;
         let address = listener.local_addr()?;
         let (rule, _) = watch::channel(Rule::default());
         let shared = Arc::<Shared>::default();
-        let accepting = runtime.spawn(accept(listener, target, rule.clone(), Arc::clone(&shared)));
+        let accepting = runtime.spawn(accept(listener, rule.clone(), Arc::clone(&shared)));
         Ok(Link { address, rule, shared, accepting })
     }
 
     /// The address to connect to instead of the target.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Changes the target of new connections. Open ones stay where they are.
+    pub fn point_at(&self, target: impl ToString) {
+        self.shared.target.send_replace(Some(target.to_string()));
+    }
+
+    /// Makes the open and future connections of these callers deliver nothing, without ever closing them.
+    /// After the next call, only their new connections work again.
+    pub fn hang(&self, callers: Callers) {
+        self.shared.hung.send_replace(callers);
+    }
+
+    /// The number of connections so far, including closed ones.
+    pub fn connections(&self) -> u64 {
+        self.shared.counters.connections.load(Ordering::Relaxed)
     }
 
     /// Changes the link's rule, for open connections too.
@@ -167,7 +201,7 @@ impl Drop for Link {
     }
 }
 
-async fn accept(listener: TcpListener, target: SocketAddr, rule: watch::Sender<Rule>, shared: Arc<Shared>) {
+async fn accept(listener: TcpListener, rule: watch::Sender<Rule>, shared: Arc<Shared>) {
     // The set is dropped with this task, which closes every connection.
     let mut connections = JoinSet::new();
     loop {
@@ -178,6 +212,7 @@ async fn accept(listener: TcpListener, target: SocketAddr, rule: watch::Sender<R
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
                 };
+                let Some(target) = shared.target.borrow().clone() else { continue };
                 Counters::add(&shared.counters.connections, 1);
                 connections.spawn(connection(stream, target, rule.subscribe(), Arc::clone(&shared)));
             }
@@ -186,8 +221,8 @@ async fn accept(listener: TcpListener, target: SocketAddr, rule: watch::Sender<R
     }
 }
 
-async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiver<Rule>, shared: Arc<Shared>) {
-    let Shared { counters, forward, backward, close } = &*shared;
+async fn connection(near: TcpStream, target: String, mut rule: watch::Receiver<Rule>, shared: Arc<Shared>) {
+    let Shared { counters, forward, backward, close, hung, .. } = &*shared;
     if rule.borrow_and_update().forward.blocks() {
         Counters::add(&counters.hung, 1);
         swallow(near, &mut rule, counters).await;
@@ -199,6 +234,10 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
     // Disables Nagle's algorithm, which would delay small messages.
     let _ = near.set_nodelay(true);
     let _ = far.set_nodelay(true);
+
+    let (Ok(caller), Ok(listener)) = (near.peer_addr(), near.local_addr()) else { return };
+    let mut hung = hung.subscribe();
+    let hangs = async { drop(hung.wait_for(|callers| callers.includes(caller, listener)).await) };
 
     let (near_in, near_out) = near.into_split();
     let (far_in, far_out) = far.into_split();
@@ -213,8 +252,12 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
         }
     };
 
+    // The sockets belong to this future, so it must outlive a hang.
+    let mut both = pin!(both);
     tokio::select! {
-        () = both => {}
+        biased;
+        () = hangs => std::future::pending().await,
+        () = &mut both => {}
         () = close.notified() => { Counters::add(&counters.torn, 1); }
         () = data_loss.must_reset(rule) => { Counters::add(&counters.torn, 1); }
     }

@@ -63,7 +63,7 @@ impl Context {
     async fn open_links(&self) -> anyhow::Result<Vec<Link>> {
         let mut links = Vec::new();
         for node in &self.nodes {
-            links.push(Link::open(node.address.parse()?).await?);
+            links.push(Link::open(&node.address).await?);
         }
         Ok(links)
     }

@@ -66,7 +66,7 @@ pub(super) async fn pump(
     let (queue, arriving) = mpsc::channel(QUEUE);
     let direction = &direction;
     let reading = pin!(reading(from, queue, rule.clone(), direction, bandwidth, data_loss, counters));
-    let writing = pin!(writing(arriving, to, &rule, direction, counters));
+    let writing = pin!(writing(arriving, to, rule, direction, counters));
 
     match select(reading, writing).await {
         Either::Left((Ended::Closed, writing)) => writing.await,
@@ -110,7 +110,7 @@ async fn reading(
             budget = None;
         }
         let (due, n, torn) = match now {
-            LinkState::Pass | LinkState::Throttle(_) => (Instant::now(), n, false),
+            LinkState::Pass | LinkState::Hold | LinkState::Throttle(_) => (Instant::now(), n, false),
             LinkState::Delay(by) => {
                 Counters::add(&counters.slowed, n);
                 (Instant::now() + by, n, false)
@@ -143,7 +143,7 @@ async fn reading(
 async fn writing(
     mut arriving: mpsc::Receiver<Chunk>,
     mut to: OwnedWriteHalf,
-    rule: &watch::Receiver<Rule>,
+    mut rule: watch::Receiver<Rule>,
     direction: impl Fn(Rule) -> LinkState,
     counters: &Counters,
 ) -> Ended {
@@ -151,6 +151,9 @@ async fn writing(
         if due > Instant::now() {
             sleep_until(due).await;
         }
+
+        // An error means that the link was dropped, which ends the connection.
+        let _ = rule.wait_for(|rule| direction(*rule) != LinkState::Hold).await;
 
         let mut rest = &bytes[..];
         while !rest.is_empty() {

@@ -184,3 +184,18 @@ async fn a_half_closed_connection_still_gets_its_response() {
         assert!(back == text, "{rule:?}: {} of {} bytes came back", back.len(), text.len());
     }
 }
+
+#[tokio::test]
+async fn a_hang_affects_only_its_callers_and_their_connections_never_recover() {
+    let (link, mut stream) = link_and_stream().await;
+    link.hang(Callers::Process(std::os::unix::process::parent_id()));
+    round_trip(&mut stream, b"of another process").await.unwrap();
+
+    link.hang(Callers::Process(std::process::id()));
+    let short = Duration::from_millis(200);
+    assert!(tokio::time::timeout(short, round_trip(&mut stream, b"lost")).await.is_err());
+
+    link.hang(Callers::None);
+    round_trip(&mut TcpStream::connect(link.address()).await.unwrap(), b"new").await.unwrap();
+    assert!(tokio::time::timeout(short, round_trip(&mut stream, b"still lost")).await.is_err());
+}
