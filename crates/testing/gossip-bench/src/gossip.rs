@@ -145,7 +145,7 @@ impl<const TLS: bool> Gossip<TLS> {
         self.client(vec![self.servers[0].endpoint.clone()])?.get_run(RUN, Consistency::Linearizable).await?;
         let took = started.elapsed();
         sleep(Duration::from_secs(3)).await;
-        Ok((took, self.servers[0].mib("VmRSS")?))
+        Ok((took, self.servers[0].resident_mib()?))
     }
 }
 

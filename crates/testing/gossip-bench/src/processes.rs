@@ -83,28 +83,24 @@ impl Server {
         self.log().lines().last().unwrap_or_default().to_owned()
     }
 
-    pub(crate) fn mib(&self, name: &str) -> Result<u64> {
-        mib(self.child.id(), name)
+    pub(crate) fn resident_mib(&self) -> Result<u64> {
+        resident_mib(self.child.id())
+    }
+
+    /// The most memory that the process has had resident.
+    pub(crate) fn peak_mib(&self) -> Result<u64> {
+        Ok(peak_kib(self.child.id())? >> 10)
     }
 
     /// The bytes that Linux has counted as written to storage.
     pub(crate) fn written_bytes(&self) -> Result<u64> {
-        let path = format!("/proc/{}/io", self.child.id());
-        let counts = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-        let bytes = counts.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-        Ok(bytes.context("unknown format of /proc/PID/io")?.parse()?)
+        Ok(process(self.child.id())?.io()?.write_bytes)
     }
 
     /// The user and system CPU time so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        let path = format!("/proc/{}/stat", self.child.id());
-        let stat = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-        // The command's name is in parentheses and may contain spaces;
-        // utime and stime are the 12th and 13th field after it.
-        let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let ticks =
-            |n: usize| fields.get(n).and_then(|f| f.parse::<f64>().ok()).context("unknown format of /proc/PID/stat");
-        Ok((ticks(11)? + ticks(12)?) / 100.0)
+        let stat = process(self.child.id())?.stat()?;
+        Ok((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
     }
 }
 
@@ -114,11 +110,16 @@ impl Drop for Server {
     }
 }
 
-/// A memory figure of `/proc/PID/status`, such as `VmRSS`.
-pub(crate) fn mib(pid: u32, name: &str) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let kib = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().nth(1));
-    Ok(kib.with_context(|| format!("/proc/PID/status has no {name} field"))?.parse::<u64>()? >> 10)
+fn process(pid: u32) -> Result<procfs::process::Process> {
+    Ok(procfs::process::Process::new(pid.try_into()?)?)
+}
+
+pub(crate) fn resident_mib(pid: u32) -> Result<u64> {
+    Ok(process(pid)?.status()?.vmrss.context("the process has ended")? >> 10)
+}
+
+pub(crate) fn peak_kib(pid: u32) -> Result<u64> {
+    process(pid)?.status()?.vmhwm.context("the process has ended")
 }
 
 /// The folder of the programs under test, if it is not that of this program.

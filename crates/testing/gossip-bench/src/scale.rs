@@ -78,7 +78,7 @@ async fn phase(service: &Gossip<false>, name: &str, load: impl Future<Output = R
 }
 
 fn peak_mib(service: &Gossip<false>) -> Result<u64> {
-    service.servers().iter().try_fold(0, |peak, server| Ok(peak.max(server.mib("VmHWM")?)))
+    service.servers().iter().try_fold(0, |peak, server| Ok(peak.max(server.peak_mib()?)))
 }
 
 /// Returns the times of the registration and of the steady load.

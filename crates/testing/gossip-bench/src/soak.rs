@@ -82,7 +82,7 @@ async fn sample(service: &Gossip<true>, duration: Duration) -> Result<Vec<Vec<u6
     for count in 1..=SAMPLES as usize {
         ticker.tick().await;
         for (server, samples) in service.servers().iter().zip(&mut samples) {
-            let resident = server.mib("VmRSS");
+            let resident = server.resident_mib();
             samples.push(resident.map_err(|_| anyhow!("soak FAIL: a node has exited: {}", server.last_log_line()))?);
         }
         if count % SAMPLES_PER_ROW == 0 {

@@ -58,7 +58,7 @@ pub(crate) async fn print(shards: usize, rounds: u64, last_release: Option<&Path
             let (responds, serves) = wait_until_ready(&service, started).await?;
             let server = &service.servers()[0];
             let cpu = server.cpu_seconds()?;
-            println!("  {name:18} {responds:15.2} {serves:11.2} {cpu:7.1} {:10}", server.mib("VmHWM")?);
+            println!("  {name:18} {responds:15.2} {serves:11.2} {cpu:7.1} {:10}", server.peak_mib()?);
         }
     }
     println!();

@@ -10,7 +10,7 @@ use gossip_core::coordination::State;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::mutants::Planted;
 
-use crate::processes::mib;
+use crate::processes::resident_mib;
 
 pub(super) async fn back_up(client: &Client, mut to: impl Write) -> Result<()> {
     let mut backup = client.backup(Consistency::Linearizable).await?;
@@ -37,9 +37,9 @@ pub(crate) fn load_backup() -> Result<()> {
     let mut data = vec![0; head["bytes"].as_u64().context("the backup's header has no size")?.try_into()?];
     stdin.read_exact(&mut data)?;
     let snapshot = Some(SnapshotRecord { index: 1, term: 1, data: data.into(), ..SnapshotRecord::default() });
-    let before = mib(std::process::id(), "VmRSS")?;
+    let before = resident_mib(std::process::id())?;
     let empty = State::new(Quotas::default(), Planted::NONE);
     let _loaded = Group::read_through(Recovered { snapshot, ..Recovered::default() }, empty)?;
-    println!("{}", mib(std::process::id(), "VmRSS")?.saturating_sub(before));
+    println!("{}", resident_mib(std::process::id())?.saturating_sub(before));
     Ok(())
 }

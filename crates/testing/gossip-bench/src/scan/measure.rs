@@ -1,7 +1,6 @@
 //! Runs a scanner, and measures its time and memory.
 
 use std::ffi::OsStr;
-use std::fs;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -157,9 +156,7 @@ fn cpu_seconds_of_children() -> Result<f64> {
 }
 
 fn peak_megabytes(pid: u32) -> Option<f64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    Some(line.trim().strip_suffix(" kB")?.parse::<f64>().ok()? * 1024.0 / 1e6)
+    Some(crate::processes::peak_kib(pid).ok()? as f64 * 1024.0 / 1e6)
 }
 
 #[cfg(test)]

@@ -46,8 +46,7 @@ fn try_write(folder: &Path) -> std::io::Result<()> {
 
 /// Reads Linux's count of out-of-memory kills.
 fn oom_kills() -> Option<u64> {
-    let counters = fs::read_to_string("/proc/vmstat").ok()?;
-    counters.lines().find_map(|line| line.strip_prefix("oom_kill "))?.trim().parse().ok()
+    (*procfs::vmstat().ok()?.get("oom_kill")?).try_into().ok()
 }
 
 #[cfg(test)]

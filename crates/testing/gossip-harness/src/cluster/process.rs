@@ -1,9 +1,8 @@
 //! One node's process.
 
-use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::fs::{File, OpenOptions};
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -222,11 +221,8 @@ impl Process {
     /// Whether the kernel reports the process as stopped.
     pub fn is_seen_stopped(&self) -> bool {
         let Some(pid) = self.child.as_ref().and_then(Child::id) else { return false };
-        match state_of(pid) {
-            Ok(state) => state == 'T',
-            // Without /proc, assume that the signal took effect.
-            Err(_) => !Path::new("/proc/self/stat").exists(),
-        }
+        let stat = procfs::process::Process::new(pid.cast_signed()).and_then(|process| process.stat());
+        stat.is_ok_and(|stat| stat.state == 'T')
     }
 }
 
@@ -237,15 +233,11 @@ impl Drop for Process {
     }
 }
 
-/// The state letter in `/proc/PID/stat`. It follows the parenthesized name, which may itself contain parentheses.
-fn state_of(pid: u32) -> io::Result<char> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
-    state.ok_or_else(|| io::Error::other("no state in /proc/PID/stat"))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::Path;
+
     use super::*;
 
     fn sh(script: &str, folder: &Path) -> Process {

@@ -1,8 +1,9 @@
 //! Measures the share of the machine's processors that the nodes used. Their own load excuses no missed deadline.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fs;
 
+use procfs::FromRead;
+use procfs::process::Stat;
 use serde::{Deserialize, Serialize};
 
 /// The unit of the CPU times in `/proc`.
@@ -18,7 +19,7 @@ pub struct NodeLoad {
     used_ms: BTreeMap<u64, u64>,
     /// The time and the ticks of each process's last reading.
     #[serde(skip)]
-    last: HashMap<u64, (u64, u64)>,
+    last: HashMap<i32, (u64, u64)>,
 }
 
 impl NodeLoad {
@@ -30,10 +31,10 @@ impl NodeLoad {
 
     /// Reads the processes of these process groups.
     pub(super) fn read_groups(&mut self, groups: &BTreeSet<u32>, now_ms: u64) {
-        for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-            // Some entries are no processes, and a process may have ended.
-            let stat = fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
-            if let Some(stat) = Stat::parse(&stat).filter(|stat| groups.contains(&stat.group)) {
+        // A process may end at any time.
+        let processes = procfs::process::all_processes().into_iter().flatten().flatten();
+        for stat in processes.filter_map(|process| process.stat().ok()) {
+            if groups.contains(&stat.pgrp.cast_unsigned()) {
                 self.add(&stat, now_ms);
             }
         }
@@ -43,8 +44,10 @@ impl NodeLoad {
     pub fn add_log(&mut self, log: &str) {
         // Each container has its own process ids.
         self.last.clear();
-        for (time, stat) in log.lines().filter_map(|line| line.split_once(' ')) {
-            if let Some((stat, now_ms)) = Stat::parse(stat).zip(time.parse().ok()) {
+        // A full disk may have cut off the last line.
+        let complete_lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        for (time, stat) in complete_lines.filter_map(|line| line.split_once(' ')) {
+            if let Some((stat, now_ms)) = Stat::from_read(stat.as_bytes()).ok().zip(time.parse().ok()) {
                 self.add(&stat, now_ms);
             }
         }
@@ -53,8 +56,8 @@ impl NodeLoad {
     /// Spreads the process's CPU time evenly over the time since its last reading.
     fn add(&mut self, stat: &Stat, now_ms: u64) {
         let new_process = (now_ms.saturating_sub(SLOT_MS), 0);
-        let (from_ms, ticks) = self.last.insert(stat.pid, (now_ms, stat.ticks)).unwrap_or(new_process);
-        let used_ms = stat.ticks.saturating_sub(ticks) * TICK_MS;
+        let (from_ms, ticks) = self.last.insert(stat.pid, (now_ms, used_ticks(stat))).unwrap_or(new_process);
+        let used_ms = used_ticks(stat).saturating_sub(ticks) * TICK_MS;
         if used_ms == 0 || now_ms <= from_ms {
             return;
         }
@@ -74,30 +77,19 @@ impl NodeLoad {
     }
 }
 
-/// Some fields of `/proc/PID/stat`.
-struct Stat {
-    pid: u64,
-    group: u32,
-    /// The CPU time of the process, and of its children that have ended.
-    ticks: u64,
-}
-
-impl Stat {
-    fn parse(text: &str) -> Option<Stat> {
-        let (pid, _) = text.split_once(' ')?;
-        // The name may itself contain parentheses.
-        let (_, after_name) = text.rsplit_once(") ")?;
-        let fields: Vec<&str> = after_name.split(' ').take(15).collect();
-        let times = fields.get(11..15)?.iter().map(|field| field.parse::<u32>().ok().map(u64::from));
-        Some(Stat { pid: pid.parse().ok()?, group: fields[2].parse().ok()?, ticks: times.sum::<Option<u64>>()? })
-    }
+/// The CPU time of a process, and of its children that have ended.
+fn used_ticks(stat: &Stat) -> u64 {
+    let times = [stat.utime, stat.stime, stat.cutime.unsigned_abs(), stat.cstime.unsigned_abs()];
+    times.into_iter().fold(0, u64::saturating_add)
 }
 
 #[cfg(test)]
 impl NodeLoad {
     /// One process on two processors, with its total ticks at each time.
     pub(super) fn of_readings(readings: &[(u64, u64)]) -> Self {
-        let line = |(time, ticks): &(u64, u64)| format!("{time} 7 (a) b) R 1 7 7 0 -1 0 0 0 0 0 {ticks} 0 0 0 20\n");
+        let other_fields = " 0".repeat(38);
+        let line =
+            |(time, ticks): &(u64, u64)| format!("{time} 7 (a) b) R 1 7 7 0 -1 0 0 0 0 0 {ticks}{other_fields}\n");
         let mut load = NodeLoad { processors: 2, ..NodeLoad::default() };
         load.add_log(&readings.iter().map(line).collect::<String>());
         load
@@ -120,7 +112,7 @@ mod tests {
         let has_own_process = |group: u32| {
             let mut load = NodeLoad::of_this_machine();
             load.read_groups(&[group].into(), 1_000);
-            load.last.contains_key(&std::process::id().into())
+            load.last.contains_key(&std::process::id().cast_signed())
         };
         assert!(has_own_process(nix::unistd::getpgrp().as_raw().unsigned_abs()));
         assert!(!has_own_process(u32::MAX));
