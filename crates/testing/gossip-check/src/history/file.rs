@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 
@@ -122,22 +121,7 @@ fn decoded(start: &[u8], input: impl BufRead + 'static) -> io::Result<Box<dyn Bu
     if let Some(kind) = kind.or(tar) {
         return Err(io::Error::other(format!("it is a {kind} file: unpack it first (only gzip is supported)")));
     }
-    Ok(match utf16(start) {
-        None => Box::new(input),
-        Some(encoding) => {
-            let decoder = DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input);
-            Box::new(BufReader::new(decoder))
-        }
-    })
-}
-
-/// Detects UTF-16 by its byte-order mark, or by the zero bytes next to ASCII characters.
-fn utf16(start: &[u8]) -> Option<&'static Encoding> {
-    match start {
-        [0xff, 0xfe, ..] => Some(UTF_16LE),
-        [0xfe, 0xff, ..] => Some(UTF_16BE),
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] => Some(UTF_16LE),
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] => Some(UTF_16BE),
-        _ => None,
-    }
+    // Only a byte order mark selects an encoding. Other bytes pass unchanged, and the parser checks that they are UTF-8.
+    let decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).build(input);
+    Ok(Box::new(BufReader::new(decoder)))
 }

@@ -70,7 +70,6 @@ fn all_file_formats_give_the_same_verdict() {
             ("gzip in two members", [gzip(lines[0].as_bytes()), gzip(lines[1..].join("\n").as_bytes())].concat()),
             ("UTF-16", utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes)),
             ("UTF-16, big endian", utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes)),
-            ("UTF-16 without a mark", utf16(&plain, u16::to_le_bytes)),
             ("UTF-16 in gzip", gzip(&utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes))),
         ];
         for (form, bytes) in forms {
