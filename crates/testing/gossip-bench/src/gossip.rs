@@ -85,7 +85,6 @@ impl<const TLS: bool> Gossip<TLS> {
             command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
             command.arg(folder.join(format!("n{n}")));
             // No quota may limit a benchmark.
-            // Earlier releases would reject the flag for the memory, but ignore its variable.
             command.args(["--shards-per-tenant", "100000000"]).env("GOSSIP_MEMORY_MIB", "1000000");
             if let Some(address) = metrics_addresses.get(n - 1) {
                 command.args(["--metrics-listen", address]);

@@ -56,7 +56,6 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         (&["test", "--hold-level", "2", "--workload", "lock"], "needs at least level 3"),
         (&["test", "--flood", "0"], "--flood 0"),
         (&["test", "--flood", "1000000"], "--flood 1000000"),
-        (&["test", "--flood", "8", "--nemesis", "upgrade", "--old-bin", "/bin/true"], "--flood: cannot"),
         (&["test", "--repeat", "0"], "--repeat"),
         (&["test", "--repeat", "2", "--test-count", "2"], "--test-count"),
         (&["mutants", "--tries", "0"], "--tries"),
@@ -276,21 +275,6 @@ fn a_flood_and_a_held_level_are_in_the_reproduction_line_and_change_no_schedule(
     };
     let (command, schedule) = stored(&[]);
     assert_eq!(stored(&["--flood", "8", "--hold-level", "3"]), (command + " --flood 8 --hold-level 3", schedule));
-}
-
-#[test]
-fn gossip_worker_selects_the_binary_unless_it_is_a_worker_id() {
-    for (variables, expected) in [
-        (&[("GOSSIP_WORKER", "/nonexistent/old")][..], "--worker /nonexistent/old"),
-        (&[("GOSSIP_WORKER", "false")], "--worker false"),
-        (&[("GOSSIP_WORKER", "/nonexistent/old"), ("GOSSIP_VERIFY_WORKER", "/nonexistent/new")], "/nonexistent/new"),
-        (&[("GOSSIP_WORKER", "host-17")], "ignoring GOSSIP_WORKER=host-17"),
-    ] {
-        let mut command = gossip_programs::command("gossip-verify");
-        command.args(["test", "--mutant", "no-such-bug"]).env_remove("GOSSIP_VERIFY_WORKER");
-        let output = command.envs(variables.iter().copied()).output().expect("gossip-verify runs");
-        assert!(stderr(&output).contains(expected) && !stderr(&output).contains("--worker host-17"), "{output:?}");
-    }
 }
 
 #[test]

@@ -39,7 +39,7 @@ use crate::rng::Stream;
 /// The start of the names of this load's tenants.
 pub const TENANTS: &str = "contract-";
 
-/// The cluster level that has all RPCs. Earlier builds also differ in details that the model does not know.
+/// The cluster level that has all RPCs.
 const LEVEL: u32 = 3;
 /// The pause before each call.
 const INTERVAL: Duration = Duration::from_millis(15);

@@ -31,7 +31,7 @@ const SHORT_ELECTION_TIMEOUT_MS: u64 = 100;
 pub struct Tuning {
     /// The value of `--snapshot-entries`.
     pub snapshot_entries: u64,
-    /// The value of `GOSSIP_TUNING`. Earlier releases ignore the variable, but would reject the flag.
+    /// The value of `GOSSIP_TUNING`.
     pub variable: String,
     /// The value of `GOSSIP_THREADS`. The default depends on the machine, so a seed would not repeat its run.
     pub threads: u64,
@@ -77,7 +77,7 @@ impl Tuning {
         Tuning { election_timeout_ms: is_short.then_some(SHORT_ELECTION_TIMEOUT_MS), ..self }
     }
 
-    /// The node's variables. Earlier releases ignore those that they do not know.
+    /// The node's variables.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let mut variables = vec![
             ("GOSSIP_SNAPSHOT_ENTRIES", self.snapshot_entries.to_string()),

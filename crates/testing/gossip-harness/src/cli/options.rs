@@ -1,10 +1,9 @@
 //! The options of a run, and their validation.
 
 use std::path::PathBuf;
-use std::sync::{LazyLock, OnceLock};
+use std::sync::OnceLock;
 
 use clap::Args;
-use gossip_check::report::stderr;
 use gossip_testkit::rng::fresh_seed;
 use gossip_testkit::schedule::{Nemesis, Planner, Schedule};
 use gossip_testkit::workload::Kind;
@@ -14,19 +13,6 @@ use crate::cluster::Settings;
 pub use crate::run::names::{nemeses, nemesis, workload};
 pub use crate::run::spec::Spec;
 use crate::run::spec::{MAX_TIME_LIMIT_S, Replay};
-
-/// `GOSSIP_WORKER`, the former name of `GOSSIP_VERIFY_WORKER`.
-/// For `gossipctl` it holds a worker id, so it counts here only if it is a path or the name of a program.
-static LEGACY_WORKER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    let value = PathBuf::from(std::env::var_os("GOSSIP_WORKER").filter(|value| !value.is_empty())?);
-    let search_path = std::env::var_os("PATH").unwrap_or_default();
-    let is_program = std::env::split_paths(&search_path).any(|folder| folder.join(&value).is_file());
-    if is_program || value.is_file() || value.to_string_lossy().contains('/') {
-        return Some(value);
-    }
-    stderr::line(format_args!("gossip-verify: ignoring GOSSIP_WORKER={}, which names no program", value.display()));
-    None
-});
 
 /// The unvalidated options of `test`.
 #[derive(Args, Clone, Debug)]
@@ -174,7 +160,7 @@ impl CommonArgs {
             },
             replay: self.replay()?,
             mutant: self.mutant.clone(),
-            worker: self.worker.clone().or_else(|| LEGACY_WORKER.clone()),
+            worker: self.worker.clone(),
             old_bin: self.old_bin.clone(),
             tls: self.tls,
             flood: self.flood,
@@ -285,7 +271,6 @@ mod tests {
             ("--time-limit 0 --nemesis none", "--time-limit 0"),
             ("--test-count 0", "--test-count"),
             ("--nemesis upgrade", "--old-bin"),
-            ("--tls --nemesis upgrade --old-bin target/released/gossip-worker", "--tls"),
             ("--nemesis kill --old-bin target/released/gossip-worker", "--old-bin"),
             ("--long-faults", "--time-limit 45"),
             ("--nemesis-interval 60", "--time-limit 45"),

@@ -165,7 +165,7 @@ impl Settings {
         self.applied.get(HOLD_LEVEL).map(|level| u32::try_from(*level).unwrap_or(u32::MAX))
     }
 
-    /// The node's variables. Earlier releases ignore those that they do not know.
+    /// The node's variables.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         self.applied.iter().map(|(variable, value)| (*variable, value.to_string())).collect()
     }

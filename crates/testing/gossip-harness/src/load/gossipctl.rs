@@ -59,8 +59,6 @@ pub struct Settings {
     pub hosts: Vec<Environment>,
     /// The disk for the workers' results, if it can lose power.
     pub disk: Option<Disk>,
-    /// Whether a node runs an older release.
-    pub has_old_nodes: bool,
     /// The recorder of the test history.
     pub recorder: Recorder,
     /// The first process number in the history.

@@ -160,8 +160,7 @@ impl Jobs {
         let rows = listing["failed"].as_array().context("`run failed` returned no list")?;
         let failed: Vec<Value> = rows.iter().map(|row| Value::from(row["item"].as_str())).collect();
         let value = value.with("failed", failed).with("exit-code", i64::from(exit_code));
-        // An older release may not support `run skip`.
-        if self.settings.has_old_nodes || exit_code == 0 {
+        if exit_code == 0 {
             return Ok(value);
         }
         self.settings.succeed(&["run", "skip", name]).await?;

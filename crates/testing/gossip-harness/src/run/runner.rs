@@ -222,10 +222,7 @@ impl Run {
         logs.iter().for_each(|log| stage.events.add_log(log));
 
         let mut checkers = stage.checkers.clone();
-        // Older builds keep their log in the database, and do not log the sizes of their snapshots.
-        if self.spec.old_bin.is_none() {
-            tokio::task::block_in_place(|| at_rest::check_databases(nodes, &logs, &mut checkers));
-        }
+        tokio::task::block_in_place(|| at_rest::check_databases(nodes, &logs, &mut checkers));
 
         Conditions {
             steps: stage.steps,

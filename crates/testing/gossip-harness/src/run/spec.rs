@@ -212,7 +212,6 @@ impl Spec {
         self.check_workload()?;
         self.check_ranges()?;
         self.check_nemesis()?;
-        self.check_old_bin_and_flood()?;
         self.check_overlap()?;
         self.check_held_level()?;
         self.check_time_limit()?;
@@ -247,11 +246,6 @@ impl Spec {
         if self.mutant.as_deref() == Some(mutants::IGNORES_FENCE) && self.workload != Kind::Lock {
             return Err(format!("--mutant {}: needs --workload lock", mutants::IGNORES_FENCE));
         }
-        if self.old_bin.is_some() && matches!(self.workload, Kind::Lock | Kind::Rebalance) {
-            return Err(format!(
-                "--workload {workload}: cannot be used with --old-bin, because it needs every node upgraded"
-            ));
-        }
         let least = self.workload.min_concurrency();
         if self.concurrency < least {
             return Err(format!("--concurrency {}: {workload} needs at least {least}", self.concurrency));
@@ -265,6 +259,9 @@ impl Spec {
         }
         if !(RATES.0..=RATES.1).contains(&self.rate) {
             return Err(format!("--rate {}: must be from {} to {}", self.rate, RATES.0, RATES.1));
+        }
+        if let Some(callers) = self.flood.filter(|callers| !(1..=MAX_FLOOD).contains(callers)) {
+            return Err(format!("--flood {callers}: must be from 1 to {MAX_FLOOD}"));
         }
         if self.time_limit > MAX_TIME_LIMIT_S {
             return Err(format!("--time-limit {}: at most {MAX_TIME_LIMIT_S}, a week", self.time_limit));
@@ -283,24 +280,6 @@ impl Spec {
         }
         if let Some(other) = self.nemesis.conflict_with_reconfigure() {
             return Err(format!("--nemesis reconfigure: cannot be used with {}", other.name()));
-        }
-        Ok(())
-    }
-
-    fn check_old_bin_and_flood(&self) -> Result<(), String> {
-        if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {
-            let help = ask("--tls with --old-bin", old_bin, &["--help"])?;
-            if !String::from_utf8_lossy(&help.stdout).contains("--tls-cert") {
-                return Err(format!("--tls: --old-bin {} does not support TLS", old_bin.display()));
-            }
-        }
-        if let Some(callers) = self.flood {
-            if !(1..=MAX_FLOOD).contains(&callers) {
-                return Err(format!("--flood {callers}: must be from 1 to {MAX_FLOOD}"));
-            }
-            if self.old_bin.is_some() {
-                return Err("--flood: cannot be used with --old-bin, because quotas need every node upgraded".into());
-            }
         }
         Ok(())
     }

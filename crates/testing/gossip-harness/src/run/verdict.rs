@@ -182,8 +182,7 @@ impl Criteria<'_> {
             availability_of: applies(Invariant::A1).then(|| self.nodes.to_vec()),
             extra_election_timeout: self.conditions.extra_election_timeout(),
             forbid_false_deaths: self.conditions.rules >= 3,
-            // Older builds do not promise it.
-            stable_leader: applies(Invariant::A5) && !self.nemesis.rows().any(|row| row.needs_old_bin),
+            stable_leader: applies(Invariant::A5),
             delays: starvation::delays_in_history(&self.conditions.delays, &self.conditions.node_load, self.zero_ms),
             checks_errors: applies(Invariant::Errors),
             ..Options::default()

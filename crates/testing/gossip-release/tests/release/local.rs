@@ -24,7 +24,7 @@ fn set_node(checkout: &Checkout, script: &str) {
 fn wrap_verify(checkout: &Checkout, before: &str) {
     let verify = program("gossip-verify");
     let script =
-        format!("{before}\nGOSSIP_WORKER=$PWD/target/release/gossip-worker exec '{}' \"$@\"", verify.display());
+        format!("{before}\nGOSSIP_VERIFY_WORKER=$PWD/target/release/gossip-worker exec '{}' \"$@\"", verify.display());
     checkout.script("target/release/gossip-verify", &script);
 }
 

@@ -73,9 +73,9 @@ impl Change {
 }
 
 impl Cluster {
-    /// `None` if there was no change, or if an older build may not have remembered one.
+    /// `None` if there was no change.
     pub async fn repeat_changes(&self) -> Option<Checker> {
-        if self.changes.is_empty() || self.plan.older.is_some() {
+        if self.changes.is_empty() {
             return None;
         }
         let changes = &self.changes[self.changes.len().saturating_sub(REPEATED)..];

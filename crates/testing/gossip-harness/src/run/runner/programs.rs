@@ -58,7 +58,6 @@ impl Programs {
             environment,
             hosts: if spec.nemesis == Nemesis::None { Vec::new() } else { hosts.environments() },
             disk: loses_power.then(|| Disk::create(&cluster.temporary_folder().join("results"))).transpose()?,
-            has_old_nodes: spec.old_bin.is_some(),
             recorder: recorder.clone(),
             process: i64::try_from(spec.concurrency + FINISHERS)?,
             step: super::process_step(spec)?,
