@@ -4,17 +4,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
-///
-/// * 0: the first Jepsen suite, which had its own workloads and coverage checks.
-/// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
-/// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
-/// * 3: also forbids declaring a reachable node dead, and checks availability.
-/// * 4: requires events that could have violated S1 to S4, S7 and S8, instead of any response.
-/// * 5: also forbids elections without a fault.
-/// * 6: also requires a cause for each error of a call.
-pub const RULES: u32 = 6;
-
 /// The category of a guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
@@ -27,14 +16,12 @@ pub enum Class {
 }
 
 macro_rules! guarantees {
-    ($($name:ident: $id:literal, $title:literal, $class:ident, $since:literal, $unchecked:expr;)*) => {
+    ($($name:ident: $id:literal, $title:literal, $class:ident, $unchecked:expr;)*) => {
         /// The invariants, in report order.
         #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
         pub enum Invariant {
             $(#[doc = $title] $name,)*
         }
-
-        $(const _: () = assert!(matches!($since, 0..=RULES), "raise RULES, or no run checks the new invariant");)*
 
         impl Invariant {
             pub const ALL: &[Self] = &[$(Self::$name),*];
@@ -51,11 +38,6 @@ macro_rules! guarantees {
                 match self { $(Self::$name => Class::$class,)* }
             }
 
-            /// The first version of the [`RULES`] that has it.
-            pub fn since(self) -> u32 {
-                match self { $(Self::$name => $since,)* }
-            }
-
             /// The report's message if the check had nothing to compare.
             pub(crate) fn why_unchecked(self) -> &'static str {
                 match self { $(Self::$name => $unchecked,)* }
@@ -66,30 +48,30 @@ macro_rules! guarantees {
 
 const UNTESTED: &str = "no operation in the history tests it";
 
-// The columns are `id`, `title`, `class`, `since` and `why_unchecked`. Each row needs an arm in `invariants::check`.
+// The columns are `id`, `title`, `class` and `why_unchecked`. Each row needs an arm in `invariants::check`.
 guarantees! {
-    S1: "S1", "Lease exclusivity", Correctness, 0, UNTESTED;
-    S2: "S2", "Fence monotonicity", Correctness, 0, UNTESTED;
-    S3: "S3", "Terminal irreversibility", Correctness, 0, "no request went to an ended shard or run";
-    S4: "S4", "Shard coverage", Correctness, 0, "no shard was split";
-    S5: "S5", "Idempotency", Correctness, 0, "no retry got a repeated response";
-    S6: "S6", "Progress", Correctness, 0, "the history has no final reads";
-    S7: "S7", "Cursor", Correctness, 0, UNTESTED;
-    S8: "S8", "Durability", Correctness, 0, UNTESTED;
-    S9: "S9", "Scanned exactly once", Correctness, 0, "the history has no finished scan";
-    G1: "G1", "Gossip convergence", Correctness, 0, "the history has no gossip views to compare";
-    G2: "G2", "Gossip speed", TimeBound, 0, "the history has no gossip views to compare";
-    A1: "A1", "Availability", TimeBound, 3, "no write was sent while a majority was healthy";
-    A2: "A2", "Node recovery", TimeBound, 3, "no node was probed after a fault";
-    A3: "A3", "Waits and watches", TimeBound, 3, "the history has no timed waits";
-    A4: "A4", "Readiness", TimeBound, 3,
+    S1: "S1", "Lease exclusivity", Correctness, UNTESTED;
+    S2: "S2", "Fence monotonicity", Correctness, UNTESTED;
+    S3: "S3", "Terminal irreversibility", Correctness, "no request went to an ended shard or run";
+    S4: "S4", "Shard coverage", Correctness, "no shard was split";
+    S5: "S5", "Idempotency", Correctness, "no retry got a repeated response";
+    S6: "S6", "Progress", Correctness, "the history has no final reads";
+    S7: "S7", "Cursor", Correctness, UNTESTED;
+    S8: "S8", "Durability", Correctness, UNTESTED;
+    S9: "S9", "Scanned exactly once", Correctness, "the history has no finished scan";
+    G1: "G1", "Gossip convergence", Correctness, "the history has no gossip views to compare";
+    G2: "G2", "Gossip speed", TimeBound, "the history has no gossip views to compare";
+    A1: "A1", "Availability", TimeBound, "no write was sent while a majority was healthy";
+    A2: "A2", "Node recovery", TimeBound, "no node was probed after a fault";
+    A3: "A3", "Waits and watches", TimeBound, "the history has no timed waits";
+    A4: "A4", "Readiness", TimeBound,
         "no poll outside an interruption found a ready node; a single node is not polled";
-    A5: "A5", "Stable leader", TimeBound, 5, "no node was polled twice while the cluster had settled after its faults";
-    Errors: "E", "Errors have a cause", Test, 6, UNTESTED;
-    Faults: "F", "Faults took effect", Test, 1, UNTESTED;
-    Names: "N", "Unambiguous names", Test, 0, UNTESTED;
-    Workload: "W", "Checks of the workload", Test, 0, UNTESTED;
-    L: "L", "Linearizability", Correctness, 0, "the history has no responses to compare";
+    A5: "A5", "Stable leader", TimeBound, "no node was polled twice while the cluster had settled after its faults";
+    Errors: "E", "Errors have a cause", Test, UNTESTED;
+    Faults: "F", "Faults took effect", Test, UNTESTED;
+    Names: "N", "Unambiguous names", Test, UNTESTED;
+    Workload: "W", "Checks of the workload", Test, UNTESTED;
+    L: "L", "Linearizability", Correctness, "the history has no responses to compare";
 }
 
 impl Invariant {

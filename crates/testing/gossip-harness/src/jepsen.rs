@@ -12,12 +12,12 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
-use gossip_check::guarantees::{Invariant, RULES};
+use gossip_check::guarantees::Invariant;
 use gossip_check::history::{self, Op, Recording, Value};
 use gossip_check::judge::{Checker, Diagnostics, Doubt, HARNESS, Source, Starvation, Validity, Verdict, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
-use gossip_testkit::mutants::{self, CLOJURE, ELLE, KNOSSOS};
+use gossip_testkit::mutants::{self, ELLE, KNOSSOS};
 use gossip_testkit::quiet::{self, Samples};
 use gossip_testkit::record::result::{self, Check, RunResult};
 use gossip_testkit::record::store::Folder;
@@ -61,7 +61,6 @@ pub(crate) fn plan(spec: &Spec) -> u8 {
             spec.workload.lease_ms(),
             run.digest()
         ),
-        format!(":rules {RULES}"),
         format!(":planner {}", or_nil(planner.map(|version| version.to_string()))),
         format!(":must-overlap? {}", spec.must_overlap()),
         format!(":records-syncs? {}", run.schedule().records_syncs()),
@@ -115,7 +114,7 @@ pub(crate) fn monitor(folder: &Path) -> Result<u8> {
     Ok(0)
 }
 
-/// Reads a file that [`monitor`] stored. Runs of earlier releases have no such file.
+/// Reads a file that [`monitor`] stored. A run that ended early may lack it.
 fn measured<T: Default + DeserializeOwned>(folder: &Folder, file: &str) -> Result<T> {
     let path = folder.file(file);
     if !path.exists() {
@@ -151,10 +150,6 @@ fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
 
 /// The file that contains a run's options and the other checkers' findings.
 pub(crate) const NOTE: &str = "run.edn";
-
-const ELLE_TIMEOUT: &str = "checkpoint lists show cycle-search-timeout";
-/// What the messages of Knossos's violations have in common.
-const KNOSSOS_PHRASE: &str = "no order explains";
 
 struct RunMetadata(Value);
 
@@ -204,7 +199,6 @@ impl RunMetadata {
             let count = |key| Ok::<_, anyhow::Error>(RunMetadata(steps.clone()).number(key)?.try_into()?);
             Ok(Steps { planned: count("planned")?, executed: count("executed")?, ineffective: count("ineffective")? })
         };
-        let rules = self.0.some("rules").map(|_| self.number("rules")).transpose()?;
         let mut node_load: NodeLoad = measured(folder, starvation::LOAD_FILE)?;
         for node in self.texts("nodes") {
             // Only a node that shares the monitor's machine has this log.
@@ -214,7 +208,6 @@ impl RunMetadata {
         Ok(Conditions {
             node_load,
             election_timeout_ms: self.0.some(timeout).map(|_| self.number(timeout)).transpose()?,
-            rules: rules.map_or(Ok(Conditions::default().rules), u32::try_from)?,
             steps: self.0.some("steps").map(steps).transpose()?,
             replayed: self.flag("replayed?"),
             must_overlap: self.flag("must-overlap?"),
@@ -250,33 +243,6 @@ impl RunMetadata {
             Some((history::name(entry.get("name")?).into_owned(), RunMetadata(entry.clone()).texts("violated")))
         };
         self.items("checkers").iter().filter_map(violated).filter(|(_, ids)| !ids.is_empty()).collect()
-    }
-
-    /// The name of the checker that made an entry of `:found`. Up to release 0.6.0, an entry did not have it.
-    /// It is then the one failed checker that can have reported this id.
-    fn finder(&self, found: &Value, id: &str, message: &str) -> String {
-        if let Some(name) = found.some("checker") {
-            return history::name(name).into_owned();
-        }
-
-        let may_have_found = |entry: &&Value| {
-            let violated = entry.some("violated").and_then(Value::items);
-            let lists_id = violated.is_none_or(|ids| ids.iter().any(|other| history::name(other) == id));
-            lists_id && Validity::of_result(entry) == Some(Validity::False)
-        };
-        let candidates = self.items("checkers").iter().filter(may_have_found);
-        let names: Vec<_> = candidates.filter_map(|entry| entry.get("name")).map(history::name).collect();
-
-        let usual = match Invariant::from_id(id) {
-            Some(Invariant::L) if message.contains(KNOSSOS_PHRASE) => Some(KNOSSOS),
-            Some(Invariant::L) => Some(ELLE),
-            Some(Invariant::S1 | Invariant::S2 | Invariant::S3 | Invariant::S4) => Some(CLOJURE),
-            _ => None,
-        };
-        match &names[..] {
-            [only] => only.to_string(),
-            _ => usual.filter(|usual| names.iter().any(|name| name == usual)).unwrap_or(HARNESS).to_owned(),
-        }
     }
 
     /// The findings from outside the history.
@@ -368,10 +334,8 @@ fn add_clojure_findings(
         let (id, violation) = finding(other, ops);
         let excuse = starvation.explain(&violation.message, violation.time);
         let message = format!("{id}: {}", violation.message);
-        let checker = metadata.finder(other, &id, &violation.message);
+        let checker = other.some("checker").map_or(HARNESS.into(), history::name);
         match (Invariant::from_id(&id), excuse) {
-            // Up to release 0.6.0, the suite listed a timeout among the violations.
-            _ if violation.message == ELLE_TIMEOUT => diagnostics.harness.push(format!("{ELLE}'s search timed out")),
             (Some(Invariant::S6), Some(excuse)) => diagnostics.missing_evidence.push(excuse),
             (Some(guarantee), _) => found.add_violation_of(&checker, guarantee, violation),
             (None, _) if id == Check::Node.id() => diagnostics.system.push(format!("VIOLATION {message}")),

@@ -28,7 +28,7 @@ pub(super) fn check(
         checks.into_iter().chain(errors.clone()).collect()
     };
     let Some(nodes) = &options.availability_of else {
-        // Earlier releases recorded no waits, and promised no availability.
+        // Only the history of a whole run has waits. Any other history gets no rows for availability.
         let has_waits = facts.calls.iter().any(|call| call.f() == "wait");
         let why = "needs more than the history: `analyze` checks a run's folder";
         return Ok((measured, if has_waits { unchecked(why) } else { Vec::from_iter(errors) }));

@@ -14,8 +14,6 @@ use crate::rules::Rule;
 /// What the harness measured, in nanoseconds of the history's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Starvation {
-    /// The periods in which the machine was starved, for runs of earlier releases. They measured no stalls.
-    pub periods: Vec<RangeInclusive<i64>>,
     /// The intervals in which the machine stalled, in order. They do not overlap.
     pub stalls: Vec<RangeInclusive<i64>>,
 }
@@ -53,9 +51,7 @@ impl Starvation {
         let measured = self.measured(from, to);
 
         let exceeds_share = measured.saturating_mul(100) > length.saturating_mul(Allowance::StalledShare.amount());
-        let is_in_period = self.periods.iter().any(|period| *period.start() <= to && from <= *period.end());
-
-        if exceeds_share || is_in_period { length } else { measured }
+        if exceeds_share { length } else { measured }
     }
 }
 

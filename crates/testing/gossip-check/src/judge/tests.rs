@@ -10,7 +10,7 @@ fn call(f: &str, value: &str, end: &str, time: u64) -> String {
 
 /// The verdict on a starved machine, and the ids of the violated invariants.
 fn verdict(history: &str) -> (Validity, Vec<&'static str>) {
-    let starvation = Starvation { periods: vec![0..=100], stalls: Vec::new() };
+    let starvation = Starvation { stalls: vec![-1_000_000_000_000..=100] };
     let options = Options { starvation, gossip_bound_ns: Some(10), ..Options::default() };
     let verdict = judge(&history::read_str(history).unwrap(), &options).unwrap();
     (verdict.validity, verdict.violations().map(|(id, _)| id.id()).collect())
@@ -40,7 +40,7 @@ fn starvation_excuses_no_safety_violation() {
 fn only_a_long_stall_explains_a_deadline_that_a_tier_has_missed() {
     const SECOND: i64 = 1_000_000_000;
     let explains = |seconds: i64| {
-        let starvation = Starvation { periods: Vec::new(), stalls: vec![100 * SECOND..=(100 + seconds) * SECOND] };
+        let starvation = Starvation { stalls: vec![100 * SECOND..=(100 + seconds) * SECOND] };
         starvation.explain("late", 250 * SECOND).is_some()
     };
     assert_eq!([44, 46].map(explains), [false, true]);

@@ -86,7 +86,7 @@ fn timeouts_on_a_starved_machine_are_too_little_evidence() {
     number(&mut ops);
 
     for start in [20, 32, 44] {
-        let starvation = Starvation { periods: Vec::new(), stalls: vec![start * SECOND..=(start + 16) * SECOND] };
+        let starvation = Starvation { stalls: vec![start * SECOND..=(start + 16) * SECOND] };
         let availability_of = Some(["n1", "n2", "n3"].map(String::from).into());
         let verdict = judge(&ops, &Options { starvation, availability_of, ..Options::default() }).unwrap();
 

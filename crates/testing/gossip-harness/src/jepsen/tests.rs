@@ -19,7 +19,8 @@ fn judged_with(history: Option<&str>, more: &str) -> (String, String, RunResult)
     );
     history.inspect(|history| fs::write(folder.path().join("history.edn"), history).unwrap());
     fs::write(folder.path().join(NOTE), note).unwrap();
-    fs::write(folder.path().join(starvation::FILE), r#"[{"from_ms": 5000, "to_ms": 9000, "slowdown": 4}]"#).unwrap();
+    let starved = r#"[{"from_ms": 1000, "to_ms": 9000, "slowdown": 4, "stalls": [[1000, 9000]]}]"#;
+    fs::write(folder.path().join(starvation::FILE), starved).unwrap();
     let code = judge(folder.path()).unwrap();
     let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
     assert_eq!(code == 1, read("verdict.edn").starts_with("{:valid? false"), "the exit code reports the verdict");
@@ -78,7 +79,7 @@ fn each_checker_is_listed_and_can_fail_the_run() {
 fn the_result_names_the_checkers_that_failed_on_their_own() {
     let failed = |more: &str| judged_with(Some(HISTORY), more).2.failed_checkers;
     let checkers = r#":checkers [{:name :watches :valid? false :detail ""} {:name "Elle" :valid? true :detail ""}]"#;
-    let found = r#":found [{:id "S1" :message "seen" :at [1]}]"#;
+    let found = r#":found [{:id "S1" :message "seen" :at [1] :checker :watches}]"#;
     assert_eq!(failed(""), [""; 0]);
     assert_eq!(failed(&format!("{checkers} {found}")), ["watches"]);
     assert_eq!(failed(&format!(r#"{checkers} :violations ["n1 ended by itself"]"#)), ["watches", "nodes"]);
@@ -91,26 +92,15 @@ fn the_result_names_the_checkers_that_failed_on_their_own() {
 }
 
 #[test]
-fn a_violation_is_credited_to_its_checker_also_in_a_run_of_an_earlier_release() {
+fn a_violation_is_credited_to_its_checker() {
     let row = |name: &str, id: &str| format!(r#"{{:name "{name}" :valid? false :detail "" :violated ["{id}"]}}"#);
-    let checkers = [row("Knossos", "L"), row("Elle", "L"), row("Clojure S1-S4", "S2"), row("set", "S2")].concat();
-    for (found, expected) in [
-        (r#":id "S2" :message "lost" :checker "set""#, "set"),
-        (r#":id "S2" :message "an old fence""#, "Clojure S1-S4"),
-        (r#":id "L" :message "s: no order explains this acquire""#, "Knossos"),
-        (r#":id "L" :message "checkpoint lists show G1c""#, "Elle"),
-        (r#":id "S6" :message "n1 does not serve""#, "harness"),
-    ] {
+    let checkers = [row("Clojure S1-S4", "S2"), row("set", "S2")].concat();
+    for (found, expected) in
+        [(r#":id "S2" :message "lost" :checker "set""#, "set"), (r#":id "S6" :message "n1 does not serve""#, "harness")]
+    {
         let (report, _) = judged(&format!(":checkers [{checkers}] :found [{{{found} :at [1]}}]"));
         assert!(report.contains(&format!("at 0.000 s, found by {expected}:")), "{report}");
     }
-}
-
-#[test]
-fn a_stored_timeout_of_elle_is_no_violation() {
-    let found = r#":found [{:id "L" :message "checkpoint lists show cycle-search-timeout" :at []}]"#;
-    let (_, _, result) = judged_with(Some(HISTORY), found);
-    assert_eq!((result.verdict, result.retryable), (Validity::Unknown, false));
 }
 
 #[test]

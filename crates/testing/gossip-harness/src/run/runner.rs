@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
-use gossip_check::guarantees::RULES;
 use gossip_check::history::{Op, Recording};
 use gossip_check::judge::{Diagnostics, Validity};
 use gossip_client::{Client, Options, Tls};
@@ -97,13 +96,7 @@ impl Run {
     fn conditions(&self) -> Conditions {
         let replayed = self.spec.replay.is_some();
         let election_timeout_ms = self.spec.election_timeout_ms();
-        Conditions {
-            rules: RULES,
-            replayed,
-            election_timeout_ms,
-            must_overlap: self.spec.must_overlap(),
-            ..Conditions::default()
-        }
+        Conditions { replayed, election_timeout_ms, must_overlap: self.spec.must_overlap(), ..Conditions::default() }
     }
 
     /// How many faults are planned.

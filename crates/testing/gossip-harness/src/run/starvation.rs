@@ -54,7 +54,6 @@ pub struct Period {
     /// The worst slowdown factor, relative to an idle machine.
     pub slowdown: u64,
     /// When the measuring thread waited for a core, as start and end in milliseconds since 1970.
-    /// Earlier releases stored none.
     #[serde(default)]
     pub stalls: Vec<[u64; 2]>,
 }
@@ -70,11 +69,9 @@ fn interval([from_ms, to_ms]: [u64; 2], zero_ms: u64) -> RangeInclusive<i64> {
     nanos(from_ms)..=nanos(to_ms)
 }
 
-/// The periods on the clock of a history that began at `zero_ms`.
+/// The stalls of these periods, on the clock of a history that began at `zero_ms`.
 pub fn in_history(periods: &[Period], load: &NodeLoad, zero_ms: u64) -> Starvation {
-    let without_stalls = periods.iter().filter(|period| period.stalls.is_empty());
     Starvation {
-        periods: without_stalls.map(|period| interval([period.from_ms, period.to_ms], zero_ms)).collect(),
         stalls: periods.iter().flat_map(|period| stalls(period, load)).map(|stall| interval(stall, zero_ms)).collect(),
     }
 }
@@ -266,8 +263,7 @@ mod tests {
     #[test]
     fn periods_are_placed_on_the_clock_of_the_history() {
         let period = Period { from_ms: 4_000, to_ms: 7_000, slowdown: 3, stalls: vec![[6_490, 6_700]] };
-        let earlier_release = Period { from_ms: 1_000, to_ms: 3_000, slowdown: 3, stalls: Vec::new() };
-        let (periods, stalls) = (vec![-4_000_000_000..=-2_000_000_000], vec![1_000_000_000..=1_700_000_000]);
-        assert_eq!(in_history(&[earlier_release, period], &NodeLoad::default(), 5_000), Starvation { periods, stalls });
+        let stalls = vec![1_000_000_000..=1_700_000_000];
+        assert_eq!(in_history(&[period], &NodeLoad::default(), 5_000), Starvation { stalls });
     }
 }

@@ -28,11 +28,10 @@ pub struct Steps {
     pub ineffective: usize,
 }
 
-/// Run metadata that affects the verdict but is not in the history.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+/// Run metadata that affects the verdict but is not in the history. A stored run may lack any field.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
 pub struct Conditions {
-    /// See [`gossip_check::guarantees::RULES`].
-    pub rules: u32,
     /// `None` if the steps were not counted.
     pub steps: Option<Steps>,
     /// The faults came from a stored schedule, so only the history shows how far the clocks were skewed.
@@ -40,48 +39,21 @@ pub struct Conditions {
     /// The schedule has two node faults at the same time.
     pub must_overlap: bool,
     /// A scan ran beside the workload, so invariant S9 is required.
-    #[serde(default)]
     pub scanned: bool,
     /// The election timeout that the operator has set.
-    #[serde(default)]
     pub election_timeout_ms: Option<u64>,
     /// When the machine was starved of CPU.
     pub starved: Vec<Period>,
     /// See [`starvation::Measured::delays`].
-    #[serde(default)]
     pub delays: Vec<[u64; 2]>,
-    /// Earlier releases did not measure it.
-    #[serde(default)]
+    /// The CPU time of the nodes.
     pub node_load: NodeLoad,
     /// How often each rare event occurred. Empty if they were not counted.
-    #[serde(default)]
     pub events: events::Counts,
     /// The counts of the contract's coverage table. Empty if they were not counted.
-    #[serde(default)]
     pub coverage: events::Counts,
     /// The results of the checkers whose input is not in the history.
-    #[serde(default)]
     pub checkers: Vec<Checker>,
-}
-
-/// The defaults for a run that stored no conditions.
-impl Default for Conditions {
-    fn default() -> Self {
-        Conditions {
-            rules: 1,
-            steps: None,
-            replayed: false,
-            must_overlap: false,
-            scanned: false,
-            election_timeout_ms: None,
-            starved: Vec::new(),
-            delays: Vec::new(),
-            node_load: NodeLoad::default(),
-            events: events::Counts::new(),
-            coverage: events::Counts::new(),
-            checkers: Vec::new(),
-        }
-    }
 }
 
 impl Conditions {
@@ -152,12 +124,10 @@ impl Criteria<'_> {
             .measurements
             .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} had no effect"));
 
-        // Earlier releases deliberately skipped the last steps of most runs.
-        let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
-        if executed < required {
+        if executed < planned {
             diagnostics.missing_evidence.push(format!("the run stopped early after {executed} of {planned} steps"));
         }
-        if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
+        if self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
             diagnostics.missing_evidence.push("the workers sent no request while a fault was active".into());
         }
 
@@ -172,34 +142,23 @@ impl Criteria<'_> {
     }
 
     fn options(&self, ops: &[Op]) -> Options {
-        let applies = |id: Invariant| id.since() <= self.conditions.rules;
         let mut options = Options {
-            invariants: Invariant::ALL.iter().copied().filter(|&id| applies(id)).collect(),
             required: self.workload.required().into_iter().collect(),
             rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
             must_happen: self.must_happen(),
             starvation: self.conditions.starvation(self.zero_ms),
-            availability_of: applies(Invariant::A1).then(|| self.nodes.to_vec()),
+            availability_of: Some(self.nodes.to_vec()),
             extra_election_timeout: self.conditions.extra_election_timeout(),
-            forbid_false_deaths: self.conditions.rules >= 3,
-            stable_leader: applies(Invariant::A5),
+            forbid_false_deaths: true,
+            stable_leader: true,
             delays: starvation::delays_in_history(&self.conditions.delays, &self.conditions.node_load, self.zero_ms),
-            checks_errors: applies(Invariant::Errors),
             ..Options::default()
         };
 
-        if self.conditions.rules < 4 {
-            // Any final read satisfied these, and S6 requires one too.
-            use Invariant::{S1, S2, S3, S4, S7, S8};
-            options.required.retain(|id| ![S1, S2, S3, S4, S7, S8].contains(id));
-        }
         options.required.extend(self.conditions.scanned.then_some(Invariant::S9));
         options.required.extend(self.nemesis.requires_stable_leader().then_some(Invariant::A5));
 
-        if self.conditions.rules < 2 {
-            let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
-            options.gossip_bound_ns = has_views.then_some(8 * GOSSIP_ROUND_NS);
-        } else if self.nodes.len() > 1 {
+        if self.nodes.len() > 1 {
             let (healthy, degraded) = gossip_rounds(self.nodes.len());
             options.required.insert(Invariant::G1);
             // In a shorter run, no gossip update can miss its propagation deadline.
@@ -214,12 +173,8 @@ impl Criteria<'_> {
         options
     }
 
-    /// The events that must occur for a run to be valid.
+    /// The events that must occur for a run to pass.
     fn must_happen(&self) -> Vec<RequiredEvent> {
-        if self.conditions.rules == 0 {
-            // Rules version 0 is the legacy Jepsen suite, which checks fault coverage itself.
-            return Vec::new();
-        }
         let mut wanted: Vec<RequiredEvent> =
             self.nemesis.rows().flat_map(|row| row.must_take_effect).map(|ops| any(ops)).collect();
         wanted.extend(of_load(self.workload, self.nemesis));
@@ -290,7 +245,6 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
 
 #[cfg(test)]
 mod tests {
-    use gossip_check::guarantees::RULES;
     use gossip_check::history::read_str;
 
     use super::*;
@@ -313,7 +267,7 @@ mod tests {
     #[test]
     fn a_run_without_load_during_its_faults_cannot_pass() {
         let steps = Some(Steps { planned: 2, executed: 2, ineffective: 0 });
-        let conditions = Conditions { rules: RULES, steps, ..Conditions::default() };
+        let conditions = Conditions { steps, ..Conditions::default() };
         for (f, problems) in [("acquire", 0), ("read-view", 1)] {
             let mut diagnostics = Diagnostics::default();
             criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill(f), &mut diagnostics);
@@ -323,60 +277,27 @@ mod tests {
 
     #[test]
     fn a_run_that_was_cut_short_or_never_overlapped_cannot_pass() {
-        let problems = |rules, executed, must_overlap| {
+        let problems = |executed, must_overlap| {
             let steps = Some(Steps { planned: 220, executed, ineffective: 0 });
-            let conditions = Conditions { rules, steps, must_overlap, ..Conditions::default() };
+            let conditions = Conditions { steps, must_overlap, ..Conditions::default() };
             let mut diagnostics = Diagnostics::default();
             criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut diagnostics);
             assert!(diagnostics.measurements[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
             diagnostics.missing_evidence
         };
-        assert_eq!(problems(RULES, 220, false), [""; 0]);
-        assert_eq!(problems(RULES, 219, false), ["the run stopped early after 219 of 220 steps"]);
-        assert_eq!(problems(RULES, 220, true), ["no two node faults overlapped"]);
-        assert_eq!(problems(1, 219, false), [""; 0], "an earlier release keeps its verdict");
-        assert_eq!(problems(1, 104, false).len(), 1, "unless most of its faults are missing");
+        assert_eq!(problems(220, false), [""; 0]);
+        assert_eq!(problems(219, false), ["the run stopped early after 219 of 220 steps"]);
+        assert_eq!(problems(220, true), ["no two node faults overlapped"]);
     }
 
     #[test]
     fn gossip_is_required_in_every_run_that_lasts_long_enough() {
-        let conditions = Conditions { rules: RULES, ..Conditions::default() };
+        let conditions = Conditions::default();
         for &workload in Kind::ALL {
             let options = criteria(workload, &conditions).options(&lasting(6, "acquire"));
             assert!(options.required.contains(&Invariant::G1) && options.required.contains(&Invariant::G2));
             assert_eq!(options.gossip_bound_ns, Some(5_000_000_000));
         }
         assert_eq!(criteria(Kind::FullLifecycle, &conditions).options(&lasting(4, "acquire")).gossip_bound_ns, None);
-    }
-
-    #[test]
-    fn only_runs_with_the_lifecycle_load_need_splits_and_ended_shards() {
-        for rules in 0..=RULES {
-            let conditions = Conditions { rules, ..Conditions::default() };
-            let required = criteria(Kind::LeaseExclusivity, &conditions).options(&lasting(60, "acquire")).required;
-            assert_eq!([Invariant::S3, Invariant::S4].map(|id| required.contains(&id)), [rules >= 4; 2]);
-        }
-    }
-
-    #[test]
-    fn only_the_current_rules_forbid_false_dead_verdicts_and_outages() {
-        for rules in 0..=RULES {
-            let conditions = Conditions { rules, ..Conditions::default() };
-            let options = criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, "read-view"));
-            assert_eq!(options.forbid_false_deaths, rules >= 3);
-            assert_eq!(options.availability_of.is_some(), rules >= 3);
-            assert_eq!(options.stable_leader, rules >= 5);
-            assert_eq!(options.checks_errors, rules >= 6);
-            let upgrade = Criteria { nemesis: Nemesis::Upgrade, ..criteria(Kind::FullLifecycle, &conditions) };
-            assert!(!upgrade.options(&[]).stable_leader);
-        }
-    }
-
-    #[test]
-    fn an_earlier_release_is_not_required_to_have_read_views_but_its_views_are_checked() {
-        let conditions = Conditions::default();
-        let options = |f| criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, f));
-        assert!(!options("acquire").required.contains(&Invariant::G1) && options("acquire").gossip_bound_ns.is_none());
-        assert_eq!(options("read-view").gossip_bound_ns, Some(4_000_000_000));
     }
 }

@@ -241,7 +241,7 @@ fn each_false_dead_verdict_counts_once() {
     assert_eq!((check.validity, check.violations.len()), (Validity::False, 2));
     assert!(check.violations[0].message.starts_with("node n2 declares n1 dead"), "{check:?}");
     assert!(check.note.unwrap().contains("failure detector: 2 in "));
-    assert_eq!(with_deaths(&history, Options::default()).validity, Validity::True, "earlier rules keep their verdict");
+    assert_eq!(with_deaths(&history, Options::default()).validity, Validity::True, "the option is off");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use gossip_check::rules::Rule;
 use super::availability::{late_recovery, outage, ready_while_behind, slow_leader, unready, wait};
 use super::errors::{timeouts, transport_error};
 use super::gossip::{false_death, missing_view, unseen_entry};
-use super::run::{MS, Run};
+use super::run::Run;
 use super::safety::silent_node;
 use super::{Rows, failed_rules};
 
@@ -16,8 +16,7 @@ pub(super) fn add(rows: &mut Rows) {
     amounts(rows);
 }
 
-/// Each of these misses is too little evidence on a machine that stalls for 40 % of the time, and in a period that an
-/// earlier release recorded as starved.
+/// Each of these misses is too little evidence on a machine that stalls for 40 % of the time.
 fn every_deadline(rows: &mut Rows) {
     for (rule, miss) in [
         (Rule::Outage, outage(20_000)),
@@ -36,7 +35,6 @@ fn every_deadline(rows: &mut Rows) {
         (Rule::SilentNode, silent_node(20_000)),
     ] {
         let stalled = (0..60_000).step_by(1_000).fold(miss.clone(), |run, at| run.stall(at, at + 400));
-        let in_period = miss.clone().with(|options| options.starvation.periods = vec![0..=60_000 * MS]);
 
         let id = rule.invariant().unwrap();
         let idle = miss.verdict();
@@ -47,13 +45,12 @@ fn every_deadline(rows: &mut Rows) {
             continue;
         }
 
-        for starved in [stalled.verdict(), in_period.verdict()] {
-            let check = starved.check(id).unwrap();
-            let result = (check.validity, check.doubt, check.required);
-            assert_eq!(result, (Validity::Unknown, Doubt::TooLittleEvidence, true), "{rule:?}: {check:?}");
+        let starved = stalled.verdict();
+        let check = starved.check(id).unwrap();
+        let result = (check.validity, check.doubt, check.required);
+        assert_eq!(result, (Validity::Unknown, Doubt::TooLittleEvidence, true), "{rule:?}: {check:?}");
 
-            rows.table.rule(rule, |is_idle| failed_rules(if is_idle { &idle } else { &starved }));
-        }
+        rows.table.rule(rule, |is_idle| failed_rules(if is_idle { &idle } else { &starved }));
     }
 }
 

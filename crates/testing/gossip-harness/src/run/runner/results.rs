@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use gossip_check::guarantees::Invariant;
 use gossip_check::history::{self, Recording};
-use gossip_check::judge::{Diagnostics, Validity};
+use gossip_check::judge::Diagnostics;
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use gossip_testkit::record::history_file::HistoryFile;
 use gossip_testkit::record::recorder::Recorder;
@@ -74,22 +73,11 @@ struct RunMetadata {
     missing_evidence: Vec<String>,
     #[serde(default)]
     measured: Vec<String>,
-    /// Absent up to release 0.5.0.
-    out_of_resources: Option<bool>,
+    #[serde(default)]
+    out_of_resources: bool,
     /// False until the run has ended and its history is complete.
     #[serde(default = "ended_by_default")]
     ended: bool,
-}
-
-impl RunMetadata {
-    /// Up to release 0.5.0, only messages recorded a lack of resources and the guarantee that a checker found violated.
-    fn convert_messages(&mut self) {
-        let is_shortage = |line: &String| line.starts_with("the machine ran out of resources");
-        self.out_of_resources = Some(self.trouble_of_harness.iter().any(is_shortage));
-        for checker in self.conditions.checkers.iter_mut().filter(|checker| checker.validity == Validity::False) {
-            checker.guarantee = checker.detail.split(": ").find_map(Invariant::from_id);
-        }
-    }
 }
 
 /// The default for `ended`: earlier builds wrote `run.json` only at the end of a run.
@@ -130,7 +118,7 @@ fn run_json(
         trouble_of_harness: [&diagnostics.harness[..], &diagnostics.missing_evidence].concat(),
         missing_evidence: diagnostics.missing_evidence.clone(),
         measured: diagnostics.notes.clone(),
-        out_of_resources: Some(diagnostics.out_of_resources),
+        out_of_resources: diagnostics.out_of_resources,
         ended,
     };
 
@@ -154,11 +142,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         let what = "not the folder of a `gossip-verify test` run, or the run ended before its load; use `gossip-verify check` for a history file";
         format!("reading {}: {what}", path.display())
     })?;
-    let mut metadata: RunMetadata =
-        serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
-    if metadata.out_of_resources.is_none() {
-        metadata.convert_messages();
-    }
+    let metadata: RunMetadata = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
 
     let spec = Spec {
         workload: names::workload(&metadata.workload).map_err(anyhow::Error::msg)?,
@@ -193,7 +177,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         harness,
         missing_evidence,
         notes: metadata.measured,
-        out_of_resources: metadata.out_of_resources == Some(true),
+        out_of_resources: metadata.out_of_resources,
         ..Diagnostics::default()
     };
     let times = Times { seconds: metadata.load_seconds, wall };
@@ -318,7 +302,7 @@ fn info(run: &Run, folder: &Folder, seconds: f64) -> RunInfo {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use gossip_check::judge::Checker;
+    use gossip_check::judge::Validity;
     use gossip_testkit::record::finding::{Finding, LoadCheck};
     use gossip_testkit::schedule::Nemesis;
     use gossip_testkit::workload::Kind;
@@ -346,25 +330,6 @@ pub(super) mod tests {
             settings: None,
             store: store.to_owned(),
         })
-    }
-
-    #[test]
-    fn messages_become_findings_only_in_a_run_of_an_earlier_release() {
-        let root = tempfile::tempdir().unwrap();
-        let folder = Folder::open(root.path()).unwrap();
-        let checkers = vec![Checker::new("contract", Validity::False, "renew of S3: S2: it succeeded".into())];
-        let conditions = Conditions { checkers, ..Conditions::default() };
-        let harness = vec!["the machine ran out of resources: disk".into()];
-        let diagnostics = Diagnostics { harness, ..Diagnostics::default() };
-        let current =
-            run_json(&run(root.path()), &conditions, &diagnostics, Times::new(1.0, UNIX_EPOCH), true).unwrap();
-        let earlier = current.replace(r#""out_of_resources": false,"#, "");
-
-        for (text, expected) in [(current, (None, false)), (earlier, (Some(Invariant::S2), true))] {
-            folder.write("run.json", &text).unwrap();
-            let stored = read_stored_run(&folder).unwrap();
-            assert_eq!((stored.conditions.checkers[0].guarantee, stored.diagnostics.out_of_resources), expected);
-        }
     }
 
     #[test]
