@@ -1,4 +1,4 @@
-# Releases a tag if its sign-off is valid and no dependency has a known vulnerability.
+# Releases a tag if its sign-off has passed and no dependency has a known vulnerability.
 name: release
 on:
   push:

@@ -37,7 +37,7 @@ use crate::run::progress::Progress;
 use crate::run::runner::{self, Outcome, Run};
 
 /// Clap wraps this text, so each line of an example must fit in 80 columns.
-const EXIT_CODES: &str = "Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments, 255 the harness crashed.
+const EXIT_CODES: &str = "Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN, 254 bad arguments, 255 the harness crashed.
 
 Examples:
   gossip-verify test --workload lease-exclusivity --nemesis pause-random-node

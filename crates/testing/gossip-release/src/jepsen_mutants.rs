@@ -18,9 +18,8 @@ use gossip_testkit::schedule::{Nemesis, Planner, Shape};
 use crate::jepsen::{self, Outcome, Runner};
 use crate::plan::{self, Run};
 use crate::pool::{self, Next};
-use crate::rows::{self, Verdict};
 use crate::settings::{self, BadInput};
-use crate::{process, results};
+use crate::{process, results, rows};
 
 /// The argument that selects the bugs of the main properties.
 pub(crate) const PROPERTIES: &str = "properties";
@@ -94,7 +93,7 @@ impl Searcher {
         let search = |runner: &mut Runner, bug: &Planted| match controls.get(&self.control_key(bug)) {
             Some(Validity::True) if self.has_seeds(bug) => self.search(runner, bug),
             Some(&control) if self.has_seeds(bug) => {
-                unproven(bug, format!("the control run without a bug is {}", Verdict::Test(control).word()))
+                unproven(bug, format!("the control run without a bug is {}", control.word()))
             }
             _ => unproven(bug, NO_USEFUL_SEED.into()),
         };

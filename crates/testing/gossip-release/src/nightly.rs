@@ -10,7 +10,7 @@ use crate::checkout::Checkout;
 use crate::environment;
 use crate::parts::{self, Record};
 use crate::results::{self, Results};
-use crate::rows::{Row, Verdict};
+use crate::rows::Row;
 use crate::settings::{self, BadInput, Part, Purpose, Selection, Settings};
 use crate::{process, programs};
 
@@ -33,7 +33,7 @@ pub(crate) fn command(Args { weekly, selection }: Args) -> Result<Validity> {
 
     let _lock = results::lock(&settings.out)?;
     let status = run(Record::create(&settings)?, previous)?;
-    stdout::line(format_args!("\n{}: {}", settings.out.display(), Verdict::Test(status).word()));
+    stdout::line(format_args!("\n{}: {}", settings.out.display(), status.word()));
     Ok(status)
 }
 

@@ -39,7 +39,13 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
+    /// The word in text for people.
     pub(crate) fn word(self) -> &'static str {
+        if let Verdict::Test(validity) = self { validity.word() } else { self.stored() }
+    }
+
+    /// The value in [`FILE`].
+    fn stored(self) -> &'static str {
         match self {
             Verdict::Test(Validity::True) => "valid",
             Verdict::Test(Validity::Unknown) => "unknown",
@@ -60,7 +66,7 @@ impl Verdict {
             .into_iter()
             .chain(statuses.map(Verdict::Mutant))
             .chain([Verdict::Survived, Verdict::Skipped]);
-        all.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Test(Validity::Unknown))
+        all.find(|verdict| verdict.stored() == word).unwrap_or(Verdict::Test(Validity::Unknown))
     }
 
     pub(crate) fn status(self) -> Option<Validity> {
@@ -241,11 +247,11 @@ pub(crate) fn list(title: &str, lines: &[String]) -> String {
 pub(crate) fn problems(rows: &[Row], describe: impl Fn(&Row) -> String) -> String {
     let mut worst_first: Vec<&Row> = rows.iter().filter(|row| row.is_problem()).collect();
     worst_first.sort_by_key(|row| Reverse(row.verdict.status()));
-    let not_valid: Vec<String> = worst_first.into_iter().map(describe).collect();
+    let not_passed: Vec<String> = worst_first.into_iter().map(describe).collect();
 
     let passed = rows.iter().filter(|row| !row.is_problem());
     let repeated: Vec<String> = passed.filter(|row| row.repeats() > 0).map(Row::describe).collect();
-    list("Not valid", &not_valid) + &list("Repeated", &repeated)
+    list("Did not pass", &not_passed) + &list("Repeated", &repeated)
 }
 
 /// The sums of the [`counts`] of a part's runs.
@@ -273,7 +279,13 @@ pub(crate) fn worst<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Validity {
 }
 
 pub(crate) fn to_tsv(rows: &[Row]) -> String {
-    rows.iter().map(|row| format!("{}\t{}\n", row.part.name(), row.cells().join("\t"))).collect()
+    let line = |row: &Row| {
+        let [what, nemesis, nodes, seed, _, seconds, checks, note, command] = row.cells();
+        let verdict = row.verdict.stored().to_owned();
+        let fields = [what, nemesis, nodes, seed, verdict, seconds, checks, note, command];
+        format!("{}\t{}\n", row.part.name(), fields.join("\t"))
+    };
+    rows.iter().map(line).collect()
 }
 
 /// The distinct items, in the order of their first appearance.
@@ -293,7 +305,7 @@ pub(crate) fn by_part(rows: &[Row]) -> Vec<(Part, Vec<&Row>)> {
     parts.into_iter().map(|part| (part, rows.iter().filter(|row| row.part == part).collect())).collect()
 }
 
-/// How often each verdict occurs: `118 valid, 3 unknown`.
+/// How often each verdict occurs: `118 PASS, 3 UNKNOWN`.
 pub(crate) fn tally(rows: &[&Row]) -> String {
     let count = |verdict| format!("{} {}", rows.iter().filter(|row| row.verdict == verdict).count(), verdict.word());
     distinct(rows.iter().map(|row| row.verdict)).into_iter().map(count).collect::<Vec<_>>().join(", ")

@@ -17,7 +17,7 @@ use crate::checkout::Checkout;
 use crate::environment::{self, Facts};
 use crate::parts::Record;
 use crate::results::{self, Results};
-use crate::rows::{self, Row, Verdict};
+use crate::rows::{self, Row};
 use crate::settings::{self, BadInput, Purpose, Selection, Settings};
 use crate::{nightly, process};
 
@@ -60,7 +60,7 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Val
     process::write(&work.join(rows::FILE), &rows::to_tsv(&rows))?;
     process::write(&work.join("signoff.json"), &format!("{:#}\n", document.to_json()))?;
     process::write(file.as_ref(), &document.to_string())?;
-    stdout::line(format_args!("\n{file}: {}", Verdict::Test(document.status()).word()));
+    stdout::line(format_args!("\n{file}: {}", document.status().word()));
     Ok(document.status())
 }
 

@@ -62,7 +62,7 @@ impl Row {
         self.end.as_ref().map_or(Validity::Unknown, |outcome| outcome.result.verdict)
     }
 
-    /// Why the run is not valid, in a few words.
+    /// Why the run did not pass, in a few words.
     fn why(&self) -> String {
         match &self.end {
             Err(problem) => format!("harness: {problem}"),
@@ -220,7 +220,7 @@ impl Summary {
     fn markdown(&self, rows: &Rows) -> String {
         let count = |validity| rows.values().filter(|row| row.validity() == validity).count();
         let mut text = format!(
-            "# test-all, master seed {}\n\n{} valid, {} invalid, {} unknown",
+            "# test-all, master seed {}\n\n{} PASS, {} FAIL, {} UNKNOWN",
             self.master,
             count(Validity::True),
             count(Validity::False),

@@ -117,10 +117,10 @@ fn result(run: &Path) -> String {
     line.split_whitespace().next().unwrap_or("-").to_owned()
 }
 
-/// The summary line of `test-all`, such as `118 valid, 0 invalid, 3 unknown`.
+/// The summary line of `test-all`, such as `118 PASS, 0 FAIL, 3 UNKNOWN`.
 fn summary(run: &Path) -> String {
     let text = std::fs::read_to_string(run.join("summary.md")).unwrap_or_default();
-    text.lines().find(|line| line.contains(" valid, ")).unwrap_or("not judged").to_owned()
+    text.lines().find(|line| line.starts_with(|first: char| first.is_ascii_digit())).unwrap_or("not judged").to_owned()
 }
 
 async fn file(State(store): State<PathBuf>, UrlPath(path): UrlPath<String>) -> Response {

@@ -209,7 +209,7 @@ impl<'a> Record<'a> {
     }
 
     pub(crate) fn summary(&self) -> String {
-        let result = Verdict::Test(self.status()).word();
+        let result = self.status().word();
         let seed = &self.settings.master_seed;
         let commit = self.facts.get(environment::COMMIT).unwrap_or("unknown");
         let mut heading = format!("# Nightly, master seed {seed}\n\nResult: **{result}**\n(commit {commit})\n");

@@ -14,12 +14,12 @@ use crate::programs::BEFORE_DIGEST;
 use crate::rows::{self, Row, Verdict};
 use crate::settings::Part;
 
-const VALID: &str = "\
-**Valid** means that every required test ran at this commit and passed, and that every planted bug was caught. Required
+const MEANING: &str = "\
+**PASS** means that every required test ran at this commit and passed, and that every planted bug was caught. Required
 are `make test-all`, the compatibility checks, the simulations, Maelstrom, and runs on real nodes with the programs of
 `make dist`. Those must cover the three acceptance runs and nine workloads under six nemeses in Jepsen, every other
 workload and nemesis, TLS, an upgrade, long faults, each guarantee below, and the required RPCs, error reasons and rare
-events. A failed test or a missed bug makes the verdict INVALID. Anything missing or undecided makes it unknown.";
+events. A failed test or a missed bug makes the verdict FAIL. Anything missing or undecided makes it UNKNOWN.";
 
 const SETTINGS: &str = "\
 Shipped settings are the server's defaults. Clock skew, fault points, disk faults and the local tier's proxies add a test
@@ -109,7 +109,7 @@ impl Document<'_> {
 
     fn overview(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Sign-off of {}\n\n| | |\n|---|---|", self.version)?;
-        writeln!(f, "| verdict | **{}** |", Verdict::Test(self.status()).word())?;
+        writeln!(f, "| verdict | **{}** |", self.status().word())?;
         for attempt in self.facts.values(environment::ATTEMPT) {
             writeln!(f, "| attempt | **{attempt}; read the earlier attempts, because this one clears no failure** |")?;
         }
@@ -138,7 +138,7 @@ impl Document<'_> {
         writeln!(f, "| contract coverage | {} |", coverage.as_deref().unwrap_or("not measured"))?;
         writeln!(f, "| planted bugs caught, local tier | {} |", self.caught(Part::Mutants))?;
         writeln!(f, "| planted bugs caught, Jepsen tier | {} |", self.caught(Part::JepsenMutants))?;
-        writeln!(f, "\n{VALID}\n\n{SETTINGS}\n\n{OUTAGES}")
+        writeln!(f, "\n{MEANING}\n\n{SETTINGS}\n\n{OUTAGES}")
     }
 
     fn guarantees(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! What a sign-off did not test, whether or not it is valid.
+//! What a sign-off did not test, whether or not it passes.
 
 use anyhow::Result;
 use gossip_testkit::record::coverage;

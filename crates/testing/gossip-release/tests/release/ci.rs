@@ -10,7 +10,7 @@ fn a_night_keeps_its_exit_code_and_is_compared_with_the_last() {
     for code in [0, 1] {
         checkout.expect(code, "GITHUB_STEP_SUMMARY=summary tools/ci nightly jepsen --workload lock --nemesis none");
     }
-    assert_line(&checkout.read("summary"), "- new failure: INVALID: jepsen, lock: none *");
+    assert_line(&checkout.read("summary"), "- new failure: FAIL: jepsen, lock: none *");
     checkout.expect(254, "GITHUB_STEP_SUMMARY=refused tools/ci nightly no-such-part");
     assert!(checkout.read("refused").starts_with("The tests have no results (exit 254)."));
 }
@@ -23,7 +23,7 @@ fn only_the_archive_of_a_valid_sign_off_is_published() {
     checkout.expect(0, "mkdir target/artifacts && cp -r target/packages target/artifacts");
     let publish = "(cd target/artifacts/packages && sha256sum gossip* >SHA256SUMS) && \
                    GITHUB_SERVER_URL=server GITHUB_REPOSITORY=repository tools/ci publish v1";
-    assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is not valid");
+    assert_line(&checkout.expect(1, publish), "ci: signoff-1.md did not pass");
     checkout.expect(0, "sed -i s/UNKNOWN/PASS/ target/signoff/1/signoff.json");
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another version");
     checkout.expect(0, r#"sed -i '/"version"/s/: ".*"/: "1"/' target/signoff/1/signoff.json"#);
@@ -50,7 +50,7 @@ fn a_failed_run_comes_first_in_the_summary_and_only_its_folder_is_uploaded() {
     prepare(&checkout, "lock.none.", &[violation(&["S1"])]);
     checkout.expect(1, "tools/ci nightly jepsen --workload lock --nemesis none,combined");
     let start = checkout.expect(0, "head out/summary.md");
-    assert_line(&start, "- INVALID: jepsen, lock: none (violated: S1)");
+    assert_line(&start, "- FAIL: jepsen, lock: none (violated: S1)");
     assert_line(&start, "  - folder: `out/jepsen/lock-none-3-30`");
     assert_line(&start, "  - repeat it: `jepsen/gossip-rs/bin/run test --workload lock --nemesis none *`");
 

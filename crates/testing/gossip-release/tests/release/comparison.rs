@@ -21,7 +21,7 @@ fn the_summary_lists_only_what_is_new() {
         (outage(1.4), 0, NOTHING),
         (outage(2.5), 0, "- longer outage with a healthy majority: 2500 ms, up from 1400 ms: jepsen, lock under *"),
         (unchecked, 0, "- lost coverage: part jepsen: S1"),
-        (violation(&["S1"]), 1, "- new failure: INVALID: jepsen, lock: combined (violated: S1)"),
+        (violation(&["S1"]), 1, "- new failure: FAIL: jepsen, lock: combined (violated: S1)"),
         (violation(&["S1"]), 1, NOTHING),
         (violation(&["S2"]), 1, "- new failure: * (violated: S2)"),
     ] {

@@ -36,7 +36,7 @@ fn a_violation_is_not_hidden_by_other_runs() {
     );
     checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|repeated after * (no fault / took effect); no fault / took effect|*");
     checkout.assert_row("jepsen|crash-recovery|flaky-links|3|*|valid|*");
-    assert_line(&checkout.read("out/summary.md"), "Result: **INVALID**");
+    assert_line(&checkout.read("out/summary.md"), "Result: **FAIL**");
     assert_eq!(checkout.read("out/jepsen/crash-recovery-none-3-30/report.txt"), "a report");
     assert_eq!(calls(&checkout, "crash-recovery"), 5);
 }
@@ -69,7 +69,7 @@ fn an_unknown_run_is_repeated_at_most_twice_and_all_attempts_are_kept() {
     let note = "repeated after an unknown verdict (SSH timed out); repeated after an unknown verdict (too slow)";
     checkout.assert_row(&format!("*|valid|#|S1 12|{note}|*"));
     checkout.expect(2, "tools/signoff 1 --from out");
-    assert_line(&checkout.read("signoff-1.md"), &format!("- valid: jepsen, crash-recovery: none ({note})"));
+    assert_line(&checkout.read("signoff-1.md"), &format!("- PASS: jepsen, crash-recovery: none ({note})"));
     assert_line(&checkout.read("signoff-1.md"), "| runs on real nodes | 1, and 2 more to repeat an unknown verdict |");
     for ending in ["/report.txt", ".first/report.txt", ".second/report.txt", ".log", ".log.first", ".log.second"] {
         assert!(checkout.path(&format!("out/jepsen/crash-recovery-none-3-30{ending}")).exists(), "{ending}");
@@ -156,7 +156,7 @@ fn a_nightly_that_is_killed_does_not_leave_a_valid_summary() {
     prepare(&checkout, "crash-recovery.membership.", &["kill -KILL $(<pid)".into()]);
     checkout.expect(137, &format!("(echo $BASHPID >pid; exec {THREE_RUNS}); exit $?"));
     checkout.assert_row("jepsen|crash-recovery|none|*|valid|*");
-    assert_line(&checkout.read("out/summary.md"), "Result: **unknown**");
+    assert_line(&checkout.read("out/summary.md"), "Result: **UNKNOWN**");
 }
 
 #[test]
@@ -309,8 +309,8 @@ fn every_try_plans_the_fault_that_the_bug_needs() {
 #[test]
 fn a_bug_is_unproven_without_a_passing_control_or_without_a_verdict() {
     for (control, with_bug, code, cell) in [
-        (violation(&["S1"]), violation(&["S2"]), 1, "**unproven**: the control run without a bug is INVALID"),
-        (unknown("too slow", 2), violation(&["S2"]), 2, "**unproven**: the control run without a bug is unknown"),
+        (violation(&["S1"]), violation(&["S2"]), 1, "**unproven**: the control run without a bug is FAIL"),
+        (unknown("too slow", 2), violation(&["S2"]), 2, "**unproven**: the control run without a bug is UNKNOWN"),
         (pass(), harness_failure(), 2, "**unproven**: repeated after an unknown verdict (SSH timed out)*"),
         (pass(), unknown("too slow", 2), 2, "**unproven**: repeated after *; too slow"),
     ] {

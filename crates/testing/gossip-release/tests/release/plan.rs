@@ -61,7 +61,7 @@ fn fail_fast_starts_nothing_after_a_failure_and_the_sign_off_can_resume() {
     let started = || ["combined", "none", "lint"].map(|text| calls(&checkout, text));
     checkout.expect(1, &format!("{signoff} --fail-fast"));
     assert_eq!(started(), [1, 0, 0]);
-    assert_line(&checkout.read("signoff-1.md"), "- unknown: * (--fail-fast stopped at the first failure)");
+    assert_line(&checkout.read("signoff-1.md"), "- UNKNOWN: * (--fail-fast stopped at the first failure)");
     checkout.expect(1, signoff);
     assert_eq!(started(), [1, 1, 2]);
 }

@@ -70,18 +70,18 @@ fn a_sign_off_with_every_run_is_valid() {
     let document = checkout.read("signoff-1.0.0.md");
     let bugs = mutants::OF_PROPERTIES.len();
     for line in [
-        "| verdict | **valid** |",
+        "| verdict | **PASS** |",
         concat!("| version of the programs | **", env!("CARGO_PKG_VERSION"), ", not 1.0.0** |"),
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
         &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
-        "| longest outage | 2.5 s: * under * (valid) |",
+        "| longest outage | 2.5 s: * under * (PASS) |",
         "| longest outage with a healthy majority | 0.5 s: *",
         "| Linearizability (L) | PASS | * | stale-read |",
         "| Exactly-once commit (S9) | PASS | * | scan-resumes-one-key-late |",
         "- caught: jepsen-mutants, fences:fence-unchecked: * (repeated after an unknown verdict (starved); *",
         "- These parts: cost, cargo-mutants, soak, fuzz.",
         "| java in control | openjdk 21.0 |",
-        "| test | 1 valid | not measured |",
+        "| test | 1 PASS | not measured |",
         "| LockService/Lock | 4 | - |",
         "| STOPPING | 0 | not required: * |",
         "<!-- rows -->",
@@ -89,7 +89,7 @@ fn a_sign_off_with_every_run_is_valid() {
     ] {
         assert_line(&document, line);
     }
-    assert!(!document.contains("## Not valid") && !document.contains("## Not run"), "{document}");
+    assert!(!document.contains("## Did not pass") && !document.contains("## Not run"), "{document}");
 
     checkout.expect(0, "cp -r all a && cp -r all b && sed -i '1~2d' a/rows.tsv && sed -i '2~2d' b/rows.tsv");
     checkout.expect(2, "tools/signoff 1.0.0 --from a");
@@ -138,8 +138,8 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/^programs/{p;s/$/0/}", 2, "- the parts local and jepsen did not test one archive *"),
         (r"/sim-client/d", 2, "- part simulation: 1 sweeps without a run: sim-client"),
         (r"/^ended/d", 2, "- edited: nightly did not finish there"),
-        (r"/^test/s/valid/valld/", 2, "- unknown: test, make test"),
-        (r"/^test/s/valid/INVALID/", 1, "- INVALID: test, make test"),
+        (r"/^test/s/valid/valld/", 2, "- UNKNOWN: test, make test"),
+        (r"/^test/s/valid/INVALID/", 1, "- FAIL: test, make test"),
         (r"/^mutants\tstale-read/s/caught/unproven/", 2, "- unproven: mutants, stale-read"),
         (r"/^mutants\tstale-read/s/caught/MISSED/;/level 3/d", 1, "- MISSED: mutants, stale-read"),
     ] {
@@ -147,7 +147,7 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         checkout.expect(code, "tools/signoff 1 --from edited");
         let document = checkout.read("signoff-1.md");
         assert_line(&document, line);
-        assert_line(&document, if code == 1 { "| verdict | **INVALID** |" } else { "| verdict | **unknown** |" });
+        assert_line(&document, if code == 1 { "| verdict | **FAIL** |" } else { "| verdict | **UNKNOWN** |" });
     }
 }
 
@@ -184,7 +184,7 @@ fn results_that_are_given_twice_count_once() {
     let output = checkout.expect(2, &format!("tools/signoff {version} --from out out copy"));
     assert_line(&output, "copy has the same results as out; they count once");
     let document = checkout.read(&format!("signoff-{version}.md"));
-    assert_line(&document, "| jepsen | 1 valid | *");
+    assert_line(&document, "| jepsen | 1 PASS | *");
     assert_line(&document, &format!("| version of the programs | {version} |"));
 }
 
@@ -195,7 +195,7 @@ fn a_run_in_two_folders_counts_once_unless_its_outcomes_differ() {
     checkout.expect(0, "NIGHTLY_OUT=a tools/nightly jepsen --workload lock --nemesis none,combined");
     checkout.expect(1, "NIGHTLY_OUT=b tools/nightly jepsen --workload lock --nemesis none,combined");
     checkout.expect(1, "tools/signoff 1 --from a b");
-    assert_line(&checkout.read("signoff-1.md"), "| jepsen | 2 valid, 1 INVALID | *");
+    assert_line(&checkout.read("signoff-1.md"), "| jepsen | 2 PASS, 1 FAIL | *");
 }
 
 #[test]
@@ -313,8 +313,8 @@ fn an_interrupted_sign_off_resumes_with_its_seed_and_keeps_its_failures() {
         assert_line(&document(&checkout), "| master seed | 7 |");
         assert_line(&document(&checkout), "| interruptions | 1; *");
         assert_line(&document(&checkout), "| gnuplot | *; gnuplot 99.1 |");
-        let failure = if final_code == 1 { ", 1 INVALID" } else { "" };
-        assert_line(&document(&checkout), &format!("| jepsen | 3 valid{failure} |*"));
+        let failure = if final_code == 1 { ", 1 FAIL" } else { "" };
+        assert_line(&document(&checkout), &format!("| jepsen | 3 PASS{failure} |*"));
         assert!(!document(&checkout).contains("did not finish") && !document(&checkout).contains("interrupted"));
     }
 }

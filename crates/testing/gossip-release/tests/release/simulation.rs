@@ -24,7 +24,7 @@ fn a_sweep_that_is_too_short_is_unknown() {
     let checkout = Checkout::new();
     shorten(&checkout, "\"$@\" --unjudged", "");
     let output = checkout.expect(2, "tools/nightly simulation");
-    assert_eq!(output.lines().last(), Some("out: unknown"));
+    assert_eq!(output.lines().last(), Some("out: UNKNOWN"));
     checkout.assert_row(
         "simulation|level 2|drawn|drawn|1188045027|unknown|#|1 seeds, * applies|never reached: *|\
          target/release/gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1 --any-coverage",
@@ -69,7 +69,7 @@ fn the_output_ends_with_a_command_that_repeats_the_same_plan() {
     let variables = "NIGHTLY_ARCHIVE='' NIGHTLY_SIM_SECONDS=9 JEPSEN_MUTANT_SEED=7 NIGHTLY_SEED=7";
     let command = format!("{variables} make weekly ARGS='{options}'");
     let (_, end) = output.rsplit_once("## ").unwrap();
-    assert!(end.starts_with("Not valid") && end.contains(&command), "{output}");
+    assert!(end.starts_with("Did not pass") && end.contains(&command), "{output}");
 
     let repeated = checkout.expect(2, &command);
     assert!(repeated.contains(&format!("repeat it: `{command}`")), "{repeated}");

@@ -181,7 +181,7 @@ fn only_the_nightly_searches_for_new_seeds() {
     let checkout = with_steps(r#"step search test -z "${SEARCH_SEEDS-}""#);
     checkout.expect(1, "tools/nightly test");
     checkout.expect(2, "tools/signoff 1 test");
-    assert!(checkout.read("signoff-1.md").contains("| test | 1 valid |"));
+    assert!(checkout.read("signoff-1.md").contains("| test | 1 PASS |"));
 }
 
 #[test]
