@@ -68,7 +68,7 @@
         timeout (+ (:wait-ms op 0)
                    (if (:final? (:value op)) 3000 timeout-ms)
                    (disk-timeout-ms test thread))]
-    (if (and pipelines (odd? thread) (pipeline/carries? method request))
+    (if (and (odd? thread) (pipeline/carries? method request))
       (pipeline/call pipelines conn node method request timeout)
       (connection/call conn node method request timeout))))
 
@@ -123,10 +123,9 @@
     true))
 
 (defn client
-  "`handlers` perform the operations that are not plain requests. An older build
-  may not support the pipeline."
-  [{:keys [old-bin]} handlers]
-  (->Client handlers (when-not old-bin (pipeline/pipelines)) nil nil))
+  "`handlers` perform the operations that are not plain requests."
+  [handlers]
+  (->Client handlers (pipeline/pipelines) nil nil))
 
 (defn read-handler
   "A handler for an operation that changes nothing. `(f conn value)` returns what

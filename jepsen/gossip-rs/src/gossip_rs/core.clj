@@ -75,7 +75,7 @@
   [opts]
   (let [workload (side-load/add-to (workload/build opts) opts)
         faults   (nemesis/package opts)
-        client   (client/client opts (:handlers workload))]
+        client   (client/client (:handlers workload))]
     (merge tests/noop-test
            (dissoc opts :hosts :password)
            {:concurrency (:threads workload)

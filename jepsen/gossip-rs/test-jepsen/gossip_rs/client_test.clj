@@ -34,7 +34,7 @@
                 :concurrency      1
                 :drift-margin-ppm 250000
                 :ask-elsewhere    #{:stopping :not-leader}}
-        client (jepsen/open! (client/client {} {}) test "n1")]
+        client (jepsen/open! (client/client {}) test "n1")]
     (with-redefs [connection/call (fn [_ node & _]
                                     (let [response (respond node)]
                                       (if (map? response)

@@ -175,7 +175,7 @@
             (doseq [handler   [(node/handler #(c/exec* (:script %2)))
                                #(c/exec* (:script (:value %2)))]
                     optional? [true false]
-                    :let      [client (client/client {} {:f handler})
+                    :let      [client (client/client {:f handler})
                                op     {:f :f, :optional? optional?}
                                invoke #(jclient/invoke! client {} (assoc op :value {:script %}))
                                [done] (drop-during folder invoke)]]

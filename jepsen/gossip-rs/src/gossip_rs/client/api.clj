@@ -201,7 +201,7 @@
     (perform-read call op)
     (perform-mutation test call op)))
 
-;; Positions in the Raft log. Nodes of the first release do not report them.
+;; Positions in the Raft log
 
 (defn- response-position
   [{:keys [write read]}]

@@ -98,12 +98,10 @@
                         (summary (acquire)))}))))
 
 (defn part
-  "Returns nil for an upgrade, because an older build may not support backups."
-  [{:keys [nodes old-bin]}]
-  (when-not old-bin
-    {:generator      (gen/delay 1 (for [node (cycle nodes)]
-                                    {:f :backup, :value {:node node}}))
-     :last-generator {:f :restore, :value {}}
-     :handlers       {:backup  (client/read-handler take-backup)
-                      :restore (node/handler restore!)}
-     :checkers       {:backups (part/checker backup/check)}}))
+  [{:keys [nodes]}]
+  {:generator      (gen/delay 1 (for [node (cycle nodes)]
+                                  {:f :backup, :value {:node node}}))
+   :last-generator {:f :restore, :value {}}
+   :handlers       {:backup  (client/read-handler take-backup)
+                    :restore (node/handler restore!)}
+   :checkers       {:backups (part/checker backup/check)}})

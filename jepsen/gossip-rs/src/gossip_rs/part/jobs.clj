@@ -137,8 +137,7 @@
         stored
         (assoc :results-exit-code (:exit-code stored))
 
-        ;; An older build may not support skipping.
-        (and (pos? code) (not (:old-bin test)))
+        (pos? code)
         (assoc :exit-code-after-skip (exit-code-after-skip test job))))))
 
 (defn- finish-job

@@ -14,29 +14,26 @@
 
 (defn- script
   "The steps for one run, as [f value]."
-  [{:keys [lease-ms old-bin]} {:keys [number lease]}]
+  [{:keys [lease-ms]} {:keys [number lease]}]
   (let [claim      [:claim {:worker "side", :lease-ms lease-ms}]
         checkpoint (fn [n]
                      [:checkpoint
                       (assoc (worker/lease-id lease)
                              :cursor (format "%08x" n)
                              :ids [(+ 4000000000 (* 10 number) n)])])]
-    (concat
-      [[:create-run {}]
-       [:register {:shards (key-space/roots (run-name number) 2), :start? true}]
-       claim
-       (checkpoint 1)]
-      ;; An older build may not support limits.
-      (when-not old-bin
-        [[:set-run-limit {:limit 1}]
-         claim ; refused: the run is at its limit
-         [:set-run-limit {:limit nil}]])
-      [[:complete-run {}] ; refused: shards are unfinished
-       [:delete-run {}] ; refused: the run has not ended
-       [(if (even? number) :cancel-run :fail-run) {:reason "ended by the workload"}]
-       (checkpoint 2) ; refused: the lease ended with the run
-       [:delete-run {}]
-       claim]))) ; refused: the run does not exist
+    [[:create-run {}]
+     [:register {:shards (key-space/roots (run-name number) 2), :start? true}]
+     claim
+     (checkpoint 1)
+     [:set-run-limit {:limit 1}]
+     claim ; refused: the run is at its limit
+     [:set-run-limit {:limit nil}]
+     [:complete-run {}] ; refused: shards are unfinished
+     [:delete-run {}] ; refused: the run has not ended
+     [(if (even? number) :cancel-run :fail-run) {:reason "ended by the workload"}]
+     (checkpoint 2) ; refused: the lease ended with the run
+     [:delete-run {}]
+     claim])) ; refused: the run does not exist
 
 (defn- next-op
   [opts {:keys [number step], :as state} _]

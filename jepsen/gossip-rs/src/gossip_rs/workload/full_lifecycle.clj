@@ -17,7 +17,7 @@
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
-  [{:keys [old-bin]} worker]
+  [worker]
   (if (:lease worker)
     (op/one-of worker
                35 op/checkpoint
@@ -39,8 +39,7 @@
                20 op/claim
                5 (op/queued op/claim)
                10 op/unpark
-               ;; An older build may not support skipping.
-               (if old-bin 0 3) op/skip
+               3 op/skip
                8 op/read-shard
                7 op/stale-checkpoint
                7 op/replay
@@ -49,7 +48,7 @@
 (defn workload
   [opts]
   (part/compose
-    (leases/part opts {:next-op       (partial next-op opts)
+    (leases/part opts {:next-op       next-op
                        :contended     6
                        :ops-per-shard 100})
     (coverage/part [:complete :ok]
