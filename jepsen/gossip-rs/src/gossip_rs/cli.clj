@@ -32,13 +32,13 @@
 (store-times/install!)
 
 (defn- print-report
-  "Returns the verdict. A run that crashed has none, unless it shows a violation."
+  "Returns the verdict. That of a run that crashed is :crashed, unless it shows a violation."
   [{:keys [crash interrupted? history], :as test} {:keys [valid? report]}]
   (println)
   (if (and crash
            (not (false? valid?))
            (not (or interrupted? (lost-connections/stop-reason history))))
-    (do (println (str "The run crashed: " crash " (see " (store/path test) ")"))
+    (do (println (str "Verdict: UNKNOWN. The run crashed: " crash " (see " (store/path test) ")"))
         :crashed)
     (do (println report)
         valid?)))

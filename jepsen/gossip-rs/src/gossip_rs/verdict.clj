@@ -11,7 +11,8 @@
   {true 0, false 1, :unknown 2, :crashed 255})
 
 (def ^:private labels
-  {true "PASS", false "FAIL", :unknown "UNKNOWN", :crashed "CRASHED"})
+  "A run that crashed has shown nothing, so only its exit code sets it apart."
+  {true "PASS", false "FAIL", :unknown "UNKNOWN", :crashed "UNKNOWN"})
 
 (defn- normalize
   "Anything that is not a verdict, such as nil, counts as a crash."
@@ -44,14 +45,16 @@
   [codes]
   (exit-code (worst (map (set/map-invert exit-codes) codes))))
 
+(defn- run-line
+  [[{:keys [workload nemesis seed]} verdict]]
+  (str (format "%-8s %s under %s, seed %s" (label verdict) workload nemesis seed)
+       (when (= :crashed (normalize verdict))
+         ": the run crashed")))
+
 (defn summary
   "Lists runs, which are given as [plan verdict], and counts their verdicts."
   [runs]
-  (let [counts (frequencies (map (comp normalize second) runs))]
-    (->> (concat (for [[{:keys [workload nemesis seed]} verdict] runs]
-                   (format "%-8s %s under %s, seed %s"
-                           (label verdict) workload nemesis seed))
-                 [(format "%d of %d runs failed; %d unknown, %d crashed"
-                          (counts false 0) (count runs)
-                          (counts :unknown 0) (counts :crashed 0))])
-         (str/join "\n"))))
+  (let [counts (frequencies (map (comp label second) runs))
+        totals (format "%d runs: %d PASS, %d FAIL, %d UNKNOWN"
+                       (count runs) (counts "PASS" 0) (counts "FAIL" 0) (counts "UNKNOWN" 0))]
+    (str/join "\n" (conj (mapv run-line runs) totals))))

@@ -212,7 +212,7 @@
 (deftest repeat-runs-one-seed-and-counts-its-failures
   (let [{:keys [code output seeds]} (execute "test --seed 7 --repeat 3" [false true false])]
     (is (= [1 [7 7 7]] [code seeds]))
-    (is (str/includes? output "2 of 3 runs failed"))))
+    (is (str/includes? output "3 runs: 1 PASS, 2 FAIL, 0 UNKNOWN"))))
 
 (defn- crash-after
   "Stands in for a run that records this history, calls `before-crash` with the

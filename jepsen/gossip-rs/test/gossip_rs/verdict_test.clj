@@ -18,6 +18,6 @@
   (let [plan {:workload "w", :nemesis "n", :seed 7}]
     (is (= ["FAIL     w under n, seed 7"
             "PASS     w under n, seed 7"
-            "CRASHED  w under n, seed 7"
-            "1 of 3 runs failed; 0 unknown, 1 crashed"]
+            "UNKNOWN  w under n, seed 7: the run crashed"
+            "3 runs: 1 PASS, 1 FAIL, 1 UNKNOWN"]
            (str/split-lines (verdict/summary [[plan false] [plan true] [plan nil]]))))))
