@@ -16,20 +16,17 @@
    [gossip-rs.remote :as remote]
    [gossip-rs.report :as report]
    [gossip-rs.reproduction :as reproduction]
+   [gossip-rs.runs :as runs]
    [gossip-rs.shrink :as shrink]
-   [gossip-rs.store-times :as store-times]
    [gossip-rs.stored :as stored]
    [gossip-rs.verdict :as verdict]
    [gossip-rs.verify :as verify]
-   [jepsen.cli :as cli]
    [jepsen.core :as jepsen]
    [jepsen.store :as store]
    [jepsen.util :as util]))
 
 (alter-var-root #'store/base-dir
                 (constantly (containers/store-folder (System/getenv "GOSSIP_CLUSTER"))))
-
-(store-times/install!)
 
 (defn- print-report
   "Returns the verdict. That of a run that crashed is :crashed, unless it shows a violation."
@@ -127,14 +124,14 @@
 
 (defn- load-stored
   [which]
-  (or (some-> (stored/read-test which) stored/for-analysis)
+  (or (some-> (runs/folder which) stored/read-test stored/for-analysis)
       (error/usage-error! "--test " which ": no such run. Give a folder with a writable"
                           " test.jepsen, or a number: -1 is the last run")))
 
 (defn- analyze!
   [which]
   (let [test   (load-stored which)
-        folder (if (string? which) which (store/path test))]
+        folder (runs/folder which)]
     ;; Jepsen derives a run's folder from its name and time, but it may have been moved.
     (with-redefs [store/path (fn [_ & names]
                                (apply io/file folder (map str (remove nil? (flatten names)))))
@@ -160,11 +157,6 @@
                      (:concurrency options)
                      (or (:faults options) "(all)")))))
 
-(defn- serve!
-  [options]
-  (let [run (get-in (cli/serve-cmd) ["serve" :run])]
-    (run {:options (assoc options :ip (:host options))})))
-
 (defn execute!
   "Returns the exit code, or throws a usage error."
   [command options]
@@ -175,7 +167,7 @@
       "shrink"   (shrink/shrink! run-candidate!
                                  (plan/prepare "test" (shrink-options options)))
       "analyze"  (analyze! (:test options))
-      "serve"    (serve! options))
+      "serve"    (runs/serve! options))
     (catch Throwable e
       (when (error/usage-error? e)
         (throw e))

@@ -26,10 +26,10 @@
                     (str "the run's original " (name check) " check did not pass"))))))
 
 (defn read-test
-  "The run in this folder or with this number, or nil."
-  [which]
+  "The run in this folder, or nil."
+  [folder]
   (try
-    (let [test (store/test which)]
+    (let [test (store/test folder)]
       (when (:workload test)
         test))
     (catch Exception _
