@@ -69,10 +69,9 @@
   (part/merge-distinct "checkers" [(common-checkers) checkers {:nodes (nodes/checker)}]))
 
 (defn- report-input
-  [ks {:keys [schedule scan? inherited-doubts zero-ms]} results history]
+  [ks {:keys [schedule scan? zero-ms]} results history]
   (let [skipped (findings/scan-skipped history)]
     (-> (findings/findings ks results history)
-        (update :doubts into inherited-doubts)
         (update :doubts into (findings/custom-doubts schedule history))
         (assoc :steps (findings/steps schedule history)
                :missing-evidence (:missing-logs (:nodes results))
@@ -99,5 +98,4 @@
           (assoc results
                  :valid? (verdict/worst (map :valid? (cons verdict (map results (keys judges)))))
                  :verdict verdict
-                 :report report
-                 :inherited-doubts (:inherited-doubts test)))))))
+                 :report report))))))

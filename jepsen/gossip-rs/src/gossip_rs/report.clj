@@ -18,7 +18,6 @@
    :seed          (:test-seed test)
    :digest        (str (:digest test))
    :command       (reproduction/command test)
-   :rules         (:rules test)
    :replayed?     (some? (:schedule-file test))
    :must-overlap? (:must-overlap? test)
    :crash         (:crash test)

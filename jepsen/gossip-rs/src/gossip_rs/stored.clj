@@ -1,5 +1,5 @@
 (ns gossip-rs.stored
-  "Checks a stored run again, by the rules of its own release."
+  "Checks a stored run again, with this build's checkers."
   (:require
    [clojure.edn :as edn]
    [clojure.tools.logging :refer [warn]]
@@ -10,20 +10,6 @@
    [gossip-rs.workload :as workload]
    [jepsen.checker :refer [check]]
    [jepsen.store :as store]))
-
-(def ^:private first-rules-with-workload-checkers 3)
-
-(defn- from-first-release
-  "That release stored no drift margin, and had its own coverage checks."
-  [test results]
-  (assoc test
-         :rules 0
-         :drift-margin-ppm (:drift-margin-ppm (verify/plan (select-keys test [:nodes])))
-         :inherited-doubts
-         (or (:inherited-doubts results)
-             (vec (for [check [:coverage :final-reads :healing :answers]
-                        :when (not (true? (:valid? (get results check))))]
-                    (str "the run's original " (name check) " check did not pass"))))))
 
 (defn read-test
   "The run in this folder, or nil."
@@ -36,20 +22,23 @@
       nil)))
 
 (defn- workload-checkers
-  "Omits those of the side load that the run's release did not have."
+  "Omits those of the side load whose input the run did not record."
   [test results]
   (let [workload (workload/build test)]
     (merge (cond-> (:checkers (side-load/add-to workload test))
              (:nodes results) (select-keys (keys results)))
            (:checkers workload))))
 
+(defn- with-drift-margin
+  "Not every run has stored the margin, which has never changed."
+  [test]
+  (update test :drift-margin-ppm
+          #(or % (:drift-margin-ppm (verify/plan (select-keys test [:nodes]))))))
+
 (defn for-analysis
   [stored]
-  (let [test     (cond-> (dissoc stored :results :result-file)
-                   (not (:drift-margin-ppm stored))
-                   (from-first-release (:results stored)))
-        checkers (when (<= first-rules-with-workload-checkers (:rules test 1))
-                   (workload-checkers test (:results stored)))]
+  (let [test     (with-drift-margin (dissoc stored :results :result-file))
+        checkers (workload-checkers test (:results stored))]
     (assoc test :checker (lost-connections/checker checkers (:perf (nemesis/package test))))))
 
 (defn ending

@@ -108,7 +108,6 @@
     :fault-points?     whether the schedule arms fault points
     :harness-mutant?   whether the planted bug is in the test, not the program
     :scanner-mutant?   whether it is in the scanners, not the nodes
-    :rules             the version of the pass criteria
     :must-overlap?     whether two node faults must overlap
     :drift-margin-ppm  how early a holder stops relying on its lease
     :lease-lost        the error reasons that end a lease

@@ -6,6 +6,8 @@
    [gossip-rs.fixtures :as fixtures]
    [gossip-rs.runs :as runs]
    [gossip-rs.stored :as stored]
+   [gossip-rs.workload :as workload]
+   [jepsen.checker :as checker]
    [jepsen.cli :as cli]
    [jepsen.store :as store]
    [jepsen.web :as web])
@@ -44,6 +46,13 @@
     (fn [[_ compact]]
       (is (= "2027-01-08T02:51:40.609+05:30"
              (str (:start-time (stored/read-test compact))))))))
+
+(deftest a-run-that-stored-only-its-options-gets-todays-checkers
+  (doseq [name (workload/names)]
+    (let [test (stored/for-analysis {:workload name, :nodes ["n1" "n2" "n3"], :concurrency 5
+                                     :time-limit 60, :test-seed 1, :lease-ms 2000})]
+      (is (pos? (:drift-margin-ppm test)))
+      (is (satisfies? checker/Checker (:checker test))))))
 
 (deftest the-home-page-links-to-each-run
   (with-runs

@@ -282,11 +282,9 @@
                   (with-first-shard final-read :end "15555554")))])
 
 (def ^:private evidence-rows
-  [(unknown #'guarantees/required #"S4 0 checks" [3 4]
-            #(hash-map :calls (until write-after-end), :settings {:rules %}))
-   (unknown #'guarantees/required #"S3 0 checks" [(call 313) split] #(until %))
-   (unknown #'guarantees/required #"S1 0 checks" [regrant release]
-            #(hash-map :calls (until %), :settings {:rules 3}))])
+  [(unknown #'guarantees/check #"S4 0 checks" [(call 313) write-after-end] until)
+   (unknown #'guarantees/check #"S3 0 checks" [(call 313) split] until)
+   (unknown #'guarantees/check #"S1 0 checks" [(call 313) release] until)])
 
 (def files
   "The folder of the recorded run, for one node."

@@ -28,17 +28,10 @@
                  :checks     (count checks)
                  :violations violations})))
 
-(defn- ^:excuse required
-  "Before version 4 of the pass criteria, not every run split and ended shards."
-  [rules]
-  (if (<= 4 (or rules 0))
-    [:S1 :S2 :S3 :S4]
-    [:S1 :S2]))
-
 (defn check
-  "Has a result for each of :S1 to :S4. A history that gives a required one
+  "Has a result for each of :S1 to :S4. A history that gives one of them
   nothing to check is unknown."
-  [{:keys [drift-margin-ppm rules]} history]
+  [{:keys [drift-margin-ppm]} history]
   (let [calls    (h/with-first-tries (h/calls history))
         beliefs? (within-drift-margin? drift-margin-ppm history)
         results  (sorted-map :S1 (result exclusivity/check beliefs? calls)
@@ -47,7 +40,7 @@
                              :S4 (result split-coverage/check calls))
         found    (into [] (mapcat :violations) (vals results))
         error    (some :error (vals results))
-        idle?    (not-every? #(pos? (:checks (results %) 0)) (required rules))]
+        idle?    (not-every? #(pos? (:checks % 0)) (vals results))]
     (assoc results
            :valid? (h/verdict found (not (or error idle?)))
            :error error
