@@ -1,5 +1,6 @@
 //! The commands `analyze` and `serve`.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -70,8 +71,8 @@ async fn index(State(store): State<PathBuf>) -> Html<String> {
             rows.extend(row(&run, &path).map(|row| (path, row)));
         }
     }
-    // Newest first. A run's folder is named after its start time.
-    rows.sort_by(|a, b| b.0.rsplit('/').next().cmp(&a.0.rsplit('/').next()));
+    // Newest first. A run's folder is named after its start time, which only Jepsen writes with separators.
+    rows.sort_by_cached_key(|(path, _)| Reverse(path.rsplit('/').next().map(|time| time.replace(['-', ':'], ""))));
     let rows: String = rows.into_iter().map(|(_, row)| row).collect();
     Html(format!(
         "<!doctype html><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
