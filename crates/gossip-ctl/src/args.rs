@@ -1,138 +1,24 @@
-//! The command line of `gossipctl`.
+//! The subcommands that administer a cluster, in groups that a command line can include.
 
 mod certs;
-mod job;
 mod lease;
-mod lock;
 mod quota;
-mod run;
-#[cfg(test)]
-mod tests;
-mod work;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
-use gossip_client::{Consistency, ShardStatus};
-use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
+use clap::{Args, Subcommand, ValueEnum};
+use gossip_client::ShardStatus;
+use gossip_common::ELECTION_TIMEOUT_MS;
 
 use super::parse::{self, Limit, Retention, ShardArg};
 pub use certs::{CertsCommand, CertsDir, IssueArgs};
-use job::WORK_HELP;
-pub use job::{CsvOptions, JobInput, Preview, Quoting, Selection, Wait};
 pub use lease::{Held, LeaseCommand, NewLease};
-use lock::LOCK_HELP;
-pub use lock::Lock;
 pub use quota::{QuotaCommand, SetQuota};
-pub use run::{Create, PoolItems};
-pub use work::{Children, Results, Work};
 
-// clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
-const AFTER_HELP: &str = "\
-Keys are given as text, or as hexadecimal digits after 0x. They are compared as bytes, so 9 is after 10. \
-A range START..END excludes END; both are optional. Times are written as 500ms, 30s, 5m, 1h.
-
-Exit codes:
-  0    done
-  1    refused: nothing was changed (see docs/reference/errors.md)
-  2    unknown: it may have taken effect; repeat it with the printed --op-id
-  3    no response from any node; for `status` and `members`, from at least one
-  4    `check` found the machines too slow
-  5    `wait`, `work`: the run failed or was cancelled, failed items remain, or
-       the worker was drained. `run results`: results are missing
-  6    `work`: too many items in a row failed on this machine
-  7    `digest`: the nodes' states differ
-  8    `digest`: not all nodes could be compared
-  9    `wait`: the run had not ended by --deadline
-  251  `lock`: the cluster refused the request or did not respond
-  252  `lock`: the lock is held
-  253  `lock`: the lock was lost. Otherwise `lock` exits as its command did
-  254  the command line or the input is invalid
-  255  gossipctl itself failed, or cannot read or write a file
-  129, 130, 131, 143  `work` was stopped by SIGHUP, SIGINT, SIGQUIT, SIGTERM
-
-Examples:
-  export GOSSIP_ENDPOINTS=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
-  gossipctl status
-  find photos -type f | gossipctl run create thumbs --lines -
-  gossipctl work thumbs -j 8 -- convert {} {}.png
-  gossipctl wait thumbs
-  gossipctl lock nightly-report -- ./report.sh
-
-With your own shards and leases:
-  gossipctl run create crawl
-  gossipctl shard register crawl a:..m b:m.. --start
-  gossipctl claim crawl --worker host-a --lease 30s
-  gossipctl checkpoint crawl a --worker host-a --fence 1 --key dog
-  gossipctl --json shard list crawl --status active";
-
-/// Inspect and manage a gossip-rs cluster.
-#[derive(Debug, Parser)]
-#[command(name = "gossipctl", version, after_help = AFTER_HELP, max_term_width = 110)]
-pub struct Cli {
-    #[command(flatten)]
-    pub global: Global,
-    #[command(subcommand)]
-    pub command: Command,
-}
-
-#[derive(Args, Debug)]
-#[command(next_help_heading = "Global options")]
-pub struct Global {
-    /// Nodes to contact; one reachable node is enough
-    #[arg(
-        long,
-        env = "GOSSIP_ENDPOINTS",
-        value_name = "HOST:PORT,…",
-        value_delimiter = ',',
-        default_value = DEFAULT_ENDPOINT,
-        global = true
-    )]
-    pub endpoints: Vec<String>,
-    /// The namespace for runs
-    #[arg(long, env = "GOSSIP_TENANT", default_value = "default", global = true)]
-    pub tenant: String,
-    /// How long to retry a request, not counting --wait
-    #[arg(long, env = "GOSSIP_TIMEOUT", value_name = "TIME", value_parser = parse::some_time, default_value = "10s", global = true)]
-    pub timeout: Duration,
-    /// Use TLS, and trust nodes signed by this CA
-    #[arg(long, env = "GOSSIP_TLS_CA", value_name = "FILE", global = true)]
-    pub tls_ca: Option<PathBuf>,
-    /// Your certificate (PEM), from `certs client`
-    #[arg(long, env = "GOSSIP_TLS_CERT", value_name = "FILE", global = true)]
-    pub tls_cert: Option<PathBuf>,
-    /// The key of --tls-cert
-    #[arg(long, env = "GOSSIP_TLS_KEY", value_name = "FILE", global = true)]
-    pub tls_key: Option<PathBuf>,
-    /// Authenticate with this token (JWT) instead of a certificate
-    #[arg(long, env = "GOSSIP_TOKEN_FILE", value_name = "FILE", global = true)]
-    pub token_file: Option<PathBuf>,
-    /// Ask only this node, without retries or redirects
-    #[arg(long, value_name = "HOST:PORT", global = true)]
-    pub node: Option<String>,
-    /// Read the node's local state, which may be out of date
-    #[arg(long, global = true)]
-    pub stale: bool,
-    /// Read the node's local state once it has applied this entry (`index` in --json)
-    #[arg(long, value_name = "INDEX", global = true)]
-    pub at_least: Option<u64>,
-    /// Print results and errors as JSON
-    #[arg(long, global = true)]
-    pub json: bool,
-    /// Reuse an op id to retry a mutation safely [default: random]
-    #[arg(long, value_name = "32 HEX DIGITS", value_parser = parse::op_id, global = true)]
-    pub op_id: Option<u128>,
-}
-
-impl Global {
-    pub fn consistency(&self) -> Consistency {
-        if self.stale || self.at_least.is_some() { Consistency::Stale } else { Consistency::Linearizable }
-    }
-}
-
+/// The commands that set up, inspect and change the nodes.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub enum NodeCommand {
     /// Show each endpoint's role and progress
     Status,
     /// Show each endpoint's view of the cluster
@@ -151,9 +37,11 @@ pub enum Command {
     /// Create and inspect TLS certificates
     #[command(subcommand)]
     Certs(CertsCommand),
-    /// Create, inspect and end runs
-    #[command(subcommand)]
-    Run(RunCommand),
+}
+
+/// The commands about tenants and their quotas.
+#[derive(Debug, Subcommand)]
+pub enum TenantCommand {
     /// List the tenants that have runs
     Tenants,
     /// Show how much of each quota is used, or change quotas
@@ -161,30 +49,6 @@ pub enum Command {
         #[command(subcommand)]
         command: Option<QuotaCommand>,
     },
-    /// Run a command while holding a lock
-    #[command(after_help = LOCK_HELP)]
-    Lock(Lock),
-    /// List the locks that are held
-    Locks,
-    /// Register and inspect shards
-    #[command(subcommand)]
-    Shard(ShardCommand),
-    #[command(flatten)]
-    Lease(LeaseCommand),
-    /// Print a run's changes until it ends
-    Watch { run: String },
-    /// Run a command for each item of a job or a pool, or for each shard of any other run
-    #[command(after_help = WORK_HELP)]
-    Work {
-        #[command(flatten)]
-        args: Work,
-        #[command(flatten)]
-        preview: Preview,
-    },
-    /// Show a run's progress until it ends; exit 0 only if everything is done or skipped
-    Wait(Wait),
-    /// Inside `work`: print the keys from stdin that the shard still needs, sorted
-    Todo,
 }
 
 #[derive(Args, Debug)]
@@ -222,53 +86,6 @@ pub enum ClusterCommand {
     Replace {
         /// The node's name
         name: String,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub enum RunCommand {
-    /// Create a run, or create and start a job or a pool
-    Create(Create),
-    /// Add items to a pool, all or none
-    Add(PoolItems),
-    /// Remove items from a pool, all or none. Their commands are stopped, and then their cursors are deleted
-    Remove(PoolItems),
-    /// List the tenant's runs
-    List,
-    /// Show a run
-    Get { run: String },
-    #[command(flatten)]
-    Call(RunCall),
-    #[command(flatten)]
-    Job(JobCommand),
-    /// Print the output that `work --results` has stored: each item once, in input order
-    Results(Results),
-    /// Print a run's changes until it ends
-    Watch { run: String },
-}
-
-/// The commands that count items in a job, and shards in any other run.
-#[derive(Debug, Subcommand)]
-pub enum JobCommand {
-    /// Show how much of a run is done, or the workers of a pool
-    Progress { run: String },
-    /// List the items that were set aside, the parked shards, or a pool's failing and unowned items
-    Failed {
-        run: String,
-        /// List the skipped items or shards instead
-        #[arg(long)]
-        skipped: bool,
-    },
-    /// Let workers try failed items again
-    Retry(Selection),
-    /// Give up on failed items, so that the run can end as done
-    Skip(Selection),
-    /// Forget the progress of a job, so that all of its items run again
-    Reset {
-        run: String,
-        /// Keep the items done that have an intact result in this folder
-        #[arg(long, value_name = "DIR")]
-        keep_results: Option<PathBuf>,
     },
 }
 

@@ -9,8 +9,9 @@ use gossip_common::backup::Check;
 use gossip_common::data_folder::{check_not_node_file, is_same_file};
 use serde_json::json;
 
-use super::args::Global;
-use super::{Failure, print, show};
+use super::failure::Failure;
+use super::global::Global;
+use super::show;
 
 /// Writes a backup to `file`, or to `out` if `file` is `-`.
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
@@ -38,7 +39,7 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
         "file": file.display().to_string(), "bytes": size, "cluster_id": head.cluster, "index": head.index,
         "level": head.level, "lease_clock_ms": head.lease_clock_ms, "runs": head.runs, "shards": head.shards,
     });
-    Ok(print(out, global, &show::done(text, json))?)
+    Ok(global.print(out, &show::done(text, json))?)
 }
 
 /// A backup must replace neither a node's data nor this command's credentials.

@@ -3,7 +3,8 @@
 use gossip_client::{Client, ClusterView, Consistency, Cursor, Error, LeaseRef, NodeStatus, OpId, Read, with_place};
 use serde_json::json;
 
-use super::args::{ClusterCommand, Global, Held, LeaseCommand, NewLease, RunCall, ShardCommand};
+use super::args::{ClusterCommand, Held, LeaseCommand, NewLease, RunCall, ShardCommand};
+use super::global::Global;
 use super::outcome::{Failed, mutation, read, under, with_index};
 use super::parse::{Limit, Retention};
 use super::show::{self, Report};
@@ -49,7 +50,7 @@ pub(super) enum Call {
 }
 
 pub(super) async fn call(client: &Client, global: &Global, op: OpId, call: Call) -> Result<Report, Failed> {
-    let client = client.at_least(global.at_least.unwrap_or_default());
+    let client = global.reader(client);
     with_index(execute(&client, global.consistency(), op, call)).await
 }
 
@@ -124,7 +125,7 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
 
 /// The current lease clock. The clock in a read response advances only with writes, so it could make an expired lease
 /// look live.
-pub(super) async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
+pub async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
     // The status call has no log position. Give it its own scope, so that it does not overwrite the read's position.
     let now = with_place(client.status()).await.0.map_or(0, |node| node.lease_clock_now_ms);
     now.max(read.lease_clock_ms)

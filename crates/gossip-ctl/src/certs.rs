@@ -21,10 +21,11 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::time::ASN1Time;
 
-use super::args::{CertsCommand, Global, IssueArgs};
+use super::args::{CertsCommand, IssueArgs};
+use super::failure::Failure;
+use super::global::Global;
 use super::invoked::GOSSIPCTL;
 use super::show::{self, Report};
-use super::{Failure, print};
 
 const DAY: i64 = 24 * 60 * 60;
 /// Certificates are backdated by this many seconds, because clocks differ.
@@ -47,7 +48,7 @@ pub(super) fn certs(global: &Global, command: &CertsCommand, out: &mut dyn Write
         }
         CertsCommand::Show { files } => describe(files)?,
     };
-    Ok(print(out, global, &report)?)
+    Ok(global.print(out, &report)?)
 }
 
 fn check_role(role: &str) -> Result<(), Failure> {

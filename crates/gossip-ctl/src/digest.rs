@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use gossip_client::{Agreement, Client, ComparedNode, Comparison};
 use serde_json::{Value, json};
 
-use crate::args::Global;
 use crate::failure::Failure;
+use crate::global::Global;
 use crate::show::{printable, table};
 
 pub(crate) async fn compare(client: &Client, global: &Global, out: &mut dyn Write) -> Result<(), Failure> {

@@ -66,7 +66,7 @@ impl From<Exit> for ExitCode {
 }
 
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     Call {
         error: Box<Error>,
         /// The op id, if the request was a mutation.
@@ -112,12 +112,12 @@ impl From<io::Error> for Failure {
 
 impl Failure {
     /// Builds a client-side rejection that uses one of the service's error reasons.
-    pub(crate) fn rejected(reason: &str, message: String) -> Failure {
+    pub fn rejected(reason: &str, message: String) -> Failure {
         local_error(reason, true, &message).into()
     }
 
     /// This signal has ended `lock` while no command ran.
-    pub(crate) fn interrupted_by(signal: Signal) -> Failure {
+    pub fn interrupted_by(signal: Signal) -> Failure {
         if signal == Signal::SIGINT { Failure::Interrupted } else { Failure::Stopped(signal) }
     }
 
@@ -130,7 +130,7 @@ impl Failure {
     }
 
     /// Prints the failure, and returns its exit code.
-    pub(crate) fn report(&self, json: bool, err: &mut dyn Write) -> ExitCode {
+    pub fn report(&self, json: bool, err: &mut dyn Write) -> ExitCode {
         // These reasons are local to gossipctl; no node sends them.
         let mut local = |reason: &str, message: &str, exit: Exit| {
             let text = if json {
@@ -206,12 +206,12 @@ fn describe_partial(errors: &[(String, Error)], total: usize) -> (String, Exit) 
     (text, if silent > 0 { Exit::NoAnswer } else { Exit::Refused })
 }
 
-pub(crate) fn local_error(reason: &str, definite: bool, message: &str) -> Error {
+pub fn local_error(reason: &str, definite: bool, message: &str) -> Error {
     let message = message.trim_end().into();
     Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message }
 }
 
-pub(crate) fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> ExitCode {
+pub fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> ExitCode {
     // If stderr is unwritable, the exit code still reports the failure.
     let _ = err.write_all(text.as_bytes());
     exit.into()

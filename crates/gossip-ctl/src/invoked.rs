@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Displays as this program was invoked. So a pasted command reaches the same cluster and tenant, even if the program
 /// is not on `PATH`.
-pub(crate) const GOSSIPCTL: Invoked = Invoked;
+pub const GOSSIPCTL: Invoked = Invoked;
 
 /// The flags that select the cluster, the tenant and the caller, each with its variable.
 const SELECTORS: [(&str, &str); 7] = [
@@ -17,7 +17,8 @@ const SELECTORS: [(&str, &str); 7] = [
     ("--token-file", "GOSSIP_TOKEN_FILE"),
 ];
 
-pub(crate) struct Invoked;
+#[derive(Debug)]
+pub struct Invoked;
 
 impl fmt::Display for Invoked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

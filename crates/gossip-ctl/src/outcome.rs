@@ -18,13 +18,13 @@ pub(super) fn mutation(error: Error) -> Failed {
 }
 
 /// Sends one mutation, and adds its op id and log index to the report.
-pub(super) async fn mutate(op: OpId, request: impl Future<Output = Result<Report, Error>>) -> Result<Report, Failure> {
+pub async fn mutate(op: OpId, request: impl Future<Output = Result<Report, Error>>) -> Result<Report, Failure> {
     let report = with_index(request).await.map_err(|error| Failure::Call { error: error.into(), op: Some(op) })?;
     Ok(under(op, report))
 }
 
 /// Adds the request's log index to its report.
-pub(super) async fn with_index<E>(request: impl Future<Output = Result<Report, E>>) -> Result<Report, E> {
+pub async fn with_index<E>(request: impl Future<Output = Result<Report, E>>) -> Result<Report, E> {
     let (report, place) = with_place(request).await;
     let mut report = report?;
     if let Some(place) = place {

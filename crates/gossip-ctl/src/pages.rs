@@ -3,12 +3,10 @@
 use gossip_client::{Error, Page, Read};
 
 /// The largest page that the service returns.
-pub(crate) const SIZE: u32 = 1_000;
+pub const SIZE: u32 = 1_000;
 
 /// Each page is a separate read, so a concurrent change may show in one page and not in another.
-pub(crate) async fn all<T>(
-    page: impl AsyncFn(Option<String>) -> Result<Read<Page<T>>, Error>,
-) -> Result<Read<Vec<T>>, Error> {
+pub async fn all<T>(page: impl AsyncFn(Option<String>) -> Result<Read<Page<T>>, Error>) -> Result<Read<Vec<T>>, Error> {
     let mut all = Vec::new();
     let mut after: Option<String> = None;
     loop {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use encoding_rs::Encoding;
 use gossip_client::{Range, ShardSpec};
 
 /// The bytes of a key. This is a newtype, because clap treats a bare `Vec` as a list of arguments.
@@ -25,18 +24,18 @@ pub struct ShardArg {
     pub spec: ShardSpec,
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|e| format!("{e}; use a duration such as 500ms, 30s, 5m"))
 }
 
 /// A duration greater than zero.
-pub(super) fn some_time(text: &str) -> Result<Duration, String> {
+pub fn some_time(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
     if time.is_zero() { Err("must be more than zero; use a duration such as 500ms, 30s, 5m".into()) } else { Ok(time) }
 }
 
 /// A retention, or a lease that is long enough to start a command and to stop it in time.
-pub(super) fn at_least_a_second(text: &str) -> Result<Duration, String> {
+pub fn at_least_a_second(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
     if time < Duration::from_secs(1) { Err("at least 1s".into()) } else { Ok(time) }
 }
@@ -89,26 +88,13 @@ fn bytes(text: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-pub(super) fn hexadecimal(digits: &str) -> Result<Vec<u8>, String> {
+pub fn hexadecimal(digits: &str) -> Result<Vec<u8>, String> {
     hex::decode(digits).map_err(|_| "expected an even number of hexadecimal digits".into())
 }
 
 pub(super) fn limit(text: &str) -> Result<Limit, String> {
     let number = || text.parse().map_err(|_| "expected a number or `none`".to_string());
     Ok(Limit(if text == "none" { None } else { Some(number()?) }))
-}
-
-pub(super) fn separator(text: &str) -> Result<u8, String> {
-    match text.as_bytes() {
-        b"tab" | b"\\t" => Ok(b'\t'),
-        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
-        _ => Err("expected one ASCII character other than a quote, or `tab`".into()),
-    }
-}
-
-pub(super) fn encoding(text: &str) -> Result<&'static Encoding, String> {
-    Encoding::for_label_no_replacement(text.as_bytes())
-        .ok_or_else(|| "expected a name such as utf-8, utf-16le, windows-1252, macintosh, shift_jis or gbk".into())
 }
 
 /// Formats a key so that [`key`] can parse it: text if that is unambiguous, otherwise hexadecimal digits.
@@ -122,7 +108,7 @@ pub(super) fn show_key(key: &[u8]) -> String {
 }
 
 /// Formats a key for display: like [`show_key`], but text with spaces is quoted instead of hexadecimal.
-pub(super) fn readable_key(key: &[u8]) -> String {
+pub fn readable_key(key: &[u8]) -> String {
     let shown = show_key(key);
     match std::str::from_utf8(key) {
         Ok(text) if text != shown && !text.starts_with("0x") && !text.contains(char::is_control) => format!("'{text}'"),

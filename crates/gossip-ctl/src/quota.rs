@@ -50,7 +50,7 @@ pub(crate) async fn set(client: &Client, op: OpId, change: SetQuota) -> Result<R
 }
 
 /// A warning for each nearly full quota of the client's tenant and of the cluster. Empty if they cannot be read.
-pub(crate) async fn warnings(client: &Client) -> Vec<String> {
+pub async fn warnings(client: &Client) -> Vec<String> {
     let read = tokio::time::timeout(WARNING_TIMEOUT, client.get_quota(Consistency::Linearizable)).await;
     let Ok(Ok(read)) = read else { return Vec::new() };
     let quotas = read.value;

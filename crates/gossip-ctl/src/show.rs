@@ -16,7 +16,8 @@ mod runs;
 
 pub(super) use majority::{leader, view_at};
 pub(super) use members::views;
-pub(super) use runs::{ItemCounts, change, progress, run, run_details, runs};
+pub(super) use runs::change;
+pub use runs::{progress, run, run_fields, run_json};
 
 /// A result in both formats.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,7 +28,7 @@ pub struct Report {
 }
 
 /// Aligns the columns, two spaces apart.
-pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());
         cells.chain([head[column].len()]).max().unwrap_or(0)
@@ -43,7 +44,7 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// One line for each field that is not empty.
-fn fields(pairs: &[(&str, String)]) -> String {
+pub fn fields(pairs: &[(&str, String)]) -> String {
     let pairs: Vec<_> = pairs.iter().filter(|(_, value)| !value.is_empty()).collect();
     let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let lines: Vec<String> = pairs.iter().map(|(name, value)| format!("{name:<width$}  {value}")).collect();
@@ -51,11 +52,11 @@ fn fields(pairs: &[(&str, String)]) -> String {
 }
 
 /// Escapes control characters, so that users' text cannot inject line breaks or terminal escape sequences.
-pub(super) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
-pub(super) fn done(text: String, json: Value) -> Report {
+pub fn done(text: String, json: Value) -> Report {
     Report { json, text }
 }
 
@@ -275,7 +276,7 @@ pub(super) fn children(children: &[Child]) -> Report {
     Report { json: json!({ "children": json.collect::<Vec<_>>() }), text: table(&["SHARD", "RANGE"], &rows) }
 }
 
-pub(super) fn error(error: &gossip_client::Error, op_id: Option<String>) -> Value {
+pub fn error(error: &gossip_client::Error, op_id: Option<String>) -> Value {
     json!({
         "error": {
             "reason": error.reason, "definite": error.definite, "message": error.message,
@@ -286,13 +287,13 @@ pub(super) fn error(error: &gossip_client::Error, op_id: Option<String>) -> Valu
 }
 
 /// Adds the fields of one object to another.
-pub(super) fn add(json: &mut Value, more: Value) {
+pub fn add(json: &mut Value, more: Value) {
     if let (Value::Object(json), Value::Object(more)) = (json, more) {
         json.extend(more);
     }
 }
 
-fn with_read<T>(mut json: Value, read: &Read<T>) -> Value {
+pub fn with_read<T>(mut json: Value, read: &Read<T>) -> Value {
     add(&mut json, json!({ "applied": read.applied, "stale": read.stale, "lease_clock_ms": read.lease_clock_ms }));
     json
 }
@@ -334,12 +335,12 @@ fn or_dash(text: &str) -> String {
 }
 
 /// Rounds down to a tenth of a second below a minute, and to a second above.
-pub(super) fn time(ms: u64) -> String {
+pub fn time(ms: u64) -> String {
     let unit = if ms < 60_000 { 100 } else { 1_000 };
     humantime::format_duration(Duration::from_millis(ms / unit * unit)).to_string()
 }
 
-pub(super) fn bytes(bytes: u64) -> String {
+pub fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut value = bytes as f64;
     let mut name = "B";

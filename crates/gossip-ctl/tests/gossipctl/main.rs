@@ -2,83 +2,23 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod fixture;
-mod job_commands;
-mod job_failures;
-mod job_inputs;
-mod job_reports;
-mod jobs;
-mod locks;
-mod pools;
-mod process_trees;
+mod node;
 mod quotas;
-mod work;
 
 use std::net::TcpListener;
 use std::process::Stdio;
 
+use gossip_programs::until;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-/// The output and exit code of one invocation.
-#[derive(Debug)]
-struct Ended {
-    code: i32,
-    out: String,
-    err: String,
-}
+use node::{Ended, Node, gossipctl};
 
 impl Ended {
-    fn json(&self) -> Value {
-        serde_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e}: {self:?}"))
-    }
-
     fn error(&self) -> Value {
         let value: Value = serde_json::from_str(&self.err).unwrap_or_else(|e| panic!("{e}: {self:?}"));
         value["error"].clone()
-    }
-}
-
-fn gossipctl(endpoints: &str, line: &str) -> Ended {
-    let mut command = gossip_programs::command("gossipctl");
-    let output = command.env("GOSSIP_ENDPOINTS", endpoints).args(line.split_whitespace()).output().unwrap();
-    Ended {
-        code: output.status.code().expect("ended by a signal"),
-        out: String::from_utf8(output.stdout).unwrap(),
-        err: String::from_utf8(output.stderr).unwrap(),
-    }
-}
-
-/// A node in a temporary folder, which is stopped when the test ends.
-struct Node {
-    process: gossip_programs::Node,
-    _folder: TempDir,
-}
-
-impl Node {
-    fn start() -> Node {
-        let node = Node::with_flags(&[]);
-        // A new cluster starts at level 0.
-        fixture::until("the level has risen", || node.json("status")["nodes"][0]["level"] != json!(0));
-        node
-    }
-
-    fn with_flags(flags: &[&str]) -> Node {
-        let folder = tempfile::tempdir().unwrap();
-        let node = Node { process: gossip_programs::Node::alone(folder.path(), flags), _folder: folder };
-        fixture::until("it serves", || node.ctl("run list").code == 0);
-        node
-    }
-
-    fn ctl(&self, line: &str) -> Ended {
-        gossipctl(&self.process.address, line)
-    }
-
-    /// Runs a command that must succeed, and parses its output as JSON.
-    fn json(&self, line: &str) -> Value {
-        let ended = self.ctl(&format!("--json {line}"));
-        assert_eq!(ended.code, 0, "{line}: {ended:?}");
-        ended.json()
     }
 }
 
@@ -237,11 +177,11 @@ fn check_reports_its_verdict_and_deletes_its_run() {
     assert_eq!((&figures["not_tested"], &partly["not_tested"]), (&json!([]), &json!(["127.0.0.1:1"])));
     let mut long = gossip_programs::command("gossipctl");
     let long = long.args(["--endpoints", &node.process.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
-    fixture::until("the load", || {
+    until("the load", || {
         let runs = node.json("run list");
         runs["runs"][0]["run"].as_str().is_some_and(|run| node.ctl(&format!("shard get {run} 00")).out.contains("00/"))
     });
-    fixture::signal(&long, nix::sys::signal::Signal::SIGINT);
+    kill(Pid::from_raw(long.id().cast_signed()), Signal::SIGINT).unwrap();
     assert!(!long.wait_with_output().unwrap().stdout.is_empty(), "no report after Ctrl-C");
     assert_eq!(node.json("run list")["runs"], json!([]));
 }

@@ -1,6 +1,6 @@
-//! The entry point of `gossipctl`. The program itself is the crate `gossip-ctl`.
+//! The entry point of `gossipctl`. The crate `gossip-jobs` composes it from its own subcommands and those of `gossip-ctl`.
 
 fn main() -> std::process::ExitCode {
     gossip_flags::record_commit!();
-    gossip_ctl::main()
+    gossip_jobs::main()
 }

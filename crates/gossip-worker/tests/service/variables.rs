@@ -88,10 +88,11 @@ async fn a_misspelled_variable_is_named_when_it_makes_the_start_fail() {
 
 #[tokio::test]
 async fn no_variable_of_the_clients_tools_and_deployments_is_named() {
-    let sources = "crates/gossip-client/src crates/gossip-ctl/src crates/apps/python/gossip_rs \
-        crates/apps/gossip-scan/src crates/testing/gossip-harness/src crates/testing/gossip-release/src \
-        crates/testing/gossip-maelstrom/src crates/testing/gossip-testkit/src deploy docker docker-compose.yml \
-        jepsen/gossip-rs/bin jepsen/gossip-rs/resources jepsen/gossip-rs/src packaging tools Makefile";
+    let sources = "crates/gossip-client/src crates/gossip-ctl/src crates/apps/gossip-jobs/src \
+        crates/apps/python/gossip_rs crates/apps/gossip-scan/src \
+        crates/testing/gossip-harness/src crates/testing/gossip-release/src crates/testing/gossip-testkit/src \
+        crates/testing/gossip-maelstrom/src deploy docker docker-compose.yml jepsen/gossip-rs/bin \
+        jepsen/gossip-rs/resources jepsen/gossip-rs/src packaging tools Makefile";
     let mut grep = Command::new("grep");
     grep.args(["-rIohwE", "GOSSIP_[A-Z0-9_]*[A-Z0-9]"]).args(sources.split_whitespace());
     let found = grep.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).output().unwrap();

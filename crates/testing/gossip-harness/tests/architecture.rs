@@ -41,12 +41,13 @@ fn a_crate_depends_only_on_the_crates_below_it() {
         ("gossip-check", "edn"),
         ("gossip-client", "proto tls"),
         ("gossip-ctl", "client common flags git-hash proto tls"),
+        ("gossip-jobs", "client common ctl flags git-hash proto tls"),
         ("gossip-scan", "client flags git-hash proto tls"),
         // Editing a tool or the client does not recompile the server.
         ("gossip-server", server),
         // Only the Maelstrom node, which is a default feature, brings test crates into the programs' package.
-        ("gossip-worker --no-default-features", &format!("{server} server client ctl")),
-        ("gossip-worker", &format!("{server} server client ctl edn maelstrom")),
+        ("gossip-worker --no-default-features", &format!("{server} server client ctl jobs")),
+        ("gossip-worker", &format!("{server} server client ctl jobs edn maelstrom")),
         // The tiers share the test kit, and depend on no other tier.
         ("gossip-testkit", "check client core edn proto storage tls"),
         ("gossip-release", "check client common core edn flags git-hash proto storage testkit tls"),
@@ -62,7 +63,7 @@ fn a_crate_depends_only_on_the_crates_below_it() {
 fn light_crates_build_without_heavy_libraries() {
     for (package, banned) in [
         // `cargo install --example gossipctl` builds the program from this crate alone.
-        ("gossip-ctl", "raft sled"),
+        ("gossip-jobs", "raft sled"),
         ("gossip-client", "raft sled"),
         ("gossip-check", "raft sled"),
         ("gossip-core", "tokio tonic sled tracing nix"),

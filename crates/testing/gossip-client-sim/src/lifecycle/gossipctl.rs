@@ -24,7 +24,7 @@ pub(super) async fn run(command: &str) -> (bool, String) {
     let mut err = Vec::new();
 
     tracing::info!("runs {line}");
-    let code = gossip_ctl::run_parsed(parse(line.split(' ').map(str::to_owned).collect()), &mut out, &mut err).await;
+    let code = gossip_jobs::run_parsed(parse(line.split(' ').map(str::to_owned).collect()), &mut out, &mut err).await;
     let out = String::from_utf8_lossy(&out).into_owned();
     tracing::info!("gossipctl prints {}{}", out.trim(), String::from_utf8_lossy(&err).trim());
     if code != ExitCode::SUCCESS {

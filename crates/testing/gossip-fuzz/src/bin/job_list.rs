@@ -5,8 +5,8 @@
 use std::fs;
 
 use gossip_common::job::{Job, ShardState};
-use gossip_ctl::fuzz;
 use gossip_fuzz::{scratch, zlib};
+use gossip_jobs::fuzz;
 
 gossip_fuzz::target!();
 

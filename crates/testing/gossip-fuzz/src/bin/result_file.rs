@@ -5,8 +5,8 @@
 
 use std::fs;
 
-use gossip_ctl::fuzz;
 use gossip_fuzz::{join, parts, scratch, xor};
+use gossip_jobs::fuzz;
 
 gossip_fuzz::target!();
 
