@@ -15,8 +15,6 @@ use crate::driver::{Handle, PeerRejection};
 use crate::log_throttle::LogThrottle;
 use crate::transport::{Local, Outbound, Refused, connect, greet};
 
-const LOG_TARGET: &str = "gossip_worker::discover";
-
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -29,7 +27,7 @@ pub(crate) async fn until_initialized(seeds: Vec<String>, local: Local, core: Ha
             match members_at(seed, &local, &core).await {
                 Ok(members) => outbound.lock().unwrap_or_else(PoisonError::into_inner).connect(&members),
                 Err(problem) if throttle.is_new(seed, &problem) => {
-                    tracing::warn!(target: LOG_TARGET, seed, problem, "--join: cannot get the list of members");
+                    tracing::warn!(seed, problem, "--join: cannot get the list of members");
                 }
                 Err(_) => {}
             }

@@ -24,8 +24,6 @@ use crate::system::exit::Exit;
 use crate::system::os;
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
-pub(super) const LOG_TARGET: &str = "gossip_worker::join";
-
 /// The retry interval for `--join`.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
 /// The first retry interval for contacting founding members. It is short, because no client is served until all have
@@ -96,7 +94,6 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
 pub(super) async fn await_replacement(settings: &Settings, problem: &str) -> Result<Bootstrap, Exit> {
     let id = &settings.id;
     tracing::warn!(
-        target: LOG_TARGET,
         %problem,
         "this founder has no data: it joins once it is replaced (gossipctl replace {id})"
     );
@@ -276,7 +273,6 @@ pub async fn contact_founders(
                     let problem = refused.to_string();
                     if throttle.is_new(&member.name, &problem) {
                         tracing::warn!(
-                            target: LOG_TARGET,
                             peer = member.name,
                             %problem,
                             "a founder rejected this node"
@@ -284,7 +280,7 @@ pub async fn contact_founders(
                     }
                 }
                 Err(refused) => {
-                    tracing::debug!(target: LOG_TARGET, peer = member.name, %refused, "cannot reach a founder yet")
+                    tracing::debug!(peer = member.name, %refused, "cannot reach a founder yet")
                 }
             }
             unreached.push(member);
@@ -296,7 +292,6 @@ pub async fn contact_founders(
                 waiting = Instant::now();
                 let names: Vec<&str> = remaining.iter().map(|member| &member.name[..]).collect();
                 tracing::warn!(
-                    target: LOG_TARGET,
                     waiting_for = names.join(", "),
                     "waiting for the other founders: bootstrap requires all of them"
                 );
@@ -308,7 +303,7 @@ pub async fn contact_founders(
 
     local.fence_offset.set(offset);
     identity_file.set_met(offset)?;
-    tracing::info!(target: LOG_TARGET, node = %identity.node, "connected to all founders");
+    tracing::info!(node = %identity.node, "connected to all founders");
     Ok(())
 }
 
@@ -331,7 +326,7 @@ async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member
                 Err((problem, true)) => return Err(Exit::Config(problem)),
                 Err((problem, false)) => {
                     if throttle.is_new(seed, &problem) {
-                        tracing::warn!(target: LOG_TARGET, seed, %problem, "--join: waiting to be admitted");
+                        tracing::warn!(seed, %problem, "--join: waiting to be admitted");
                     }
                 }
             }

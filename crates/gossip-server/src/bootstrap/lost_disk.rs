@@ -13,7 +13,7 @@ use gossip_core::consensus::Member;
 use gossip_core::mutants::Mutant;
 use gossip_proto::v1;
 
-use super::join::{Bootstrap, LOG_TARGET, await_replacement};
+use super::join::{Bootstrap, await_replacement};
 use crate::config::{Settings, reachable, same_address};
 use crate::driver::Handle;
 use crate::gossip::GossipView;
@@ -60,7 +60,6 @@ pub(crate) async fn rule_out(settings: &Settings, bootstrap: Bootstrap) -> Resul
                     remaining.push(seed);
                     if started.elapsed() >= WARN_AFTER && throttle.is_due(seed) {
                         tracing::warn!(
-                            target: LOG_TARGET,
                             seed,
                             problem,
                             "this founder has no data, and cannot tell its first start from a lost disk: it serves nothing \
@@ -113,7 +112,7 @@ pub(crate) async fn warn_if_unprotected(settings: Settings, core: Handle, gossip
         let has_grown = members.borrow_and_update().nodes.len() > 1;
         gossip.announce(JOIN_MISSING, has_grown.to_string());
         if has_grown {
-            tracing::warn!(target: LOG_TARGET, "{} {NEEDS_JOIN}", settings.id);
+            tracing::warn!("{} {NEEDS_JOIN}", settings.id);
         }
         if members.changed().await.is_err() {
             return;

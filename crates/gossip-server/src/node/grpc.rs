@@ -36,8 +36,6 @@ use crate::server::{
 use crate::system::os::TcpListener;
 use crate::transport::{Inbound, LATE_FRAMES, MAX_MESSAGE};
 
-const LOG_TARGET: &str = "gossip_worker::node";
-
 /// A running server. Until `startup` is finished, it tells callers that the node is loading.
 pub(super) struct GrpcServer {
     pub(super) task: JoinHandle<()>,
@@ -107,7 +105,7 @@ async fn serve(connections: Receiver<std::io::Result<accept::Connection>>, servi
         .serve_with_incoming(services, ReceiverStream::new(connections));
 
     if let Err(error) = server.await {
-        tracing::error!(target: LOG_TARGET, %error, "the gRPC server failed");
+        tracing::error!(%error, "the gRPC server failed");
     }
 }
 

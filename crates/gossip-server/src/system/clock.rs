@@ -7,8 +7,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use gossip_core::time::Time;
 use nix::time::{ClockId, clock_gettime};
 
-const LOG_TARGET: &str = "gossip_worker::clock";
-
 /// The interval for reading the control file, in nanoseconds.
 const POLL_INTERVAL: u64 = 20_000_000;
 
@@ -118,14 +116,9 @@ impl Clock {
                 self.anchor = (now, self.skewed(now));
                 self.rate = control.rate;
                 self.wall_offset_ms = control.wall_offset_ms;
-                tracing::info!(
-                    target: LOG_TARGET,
-                    rate = control.rate,
-                    wall_offset_ms = control.wall_offset_ms,
-                    "clock control"
-                );
+                tracing::info!(rate = control.rate, wall_offset_ms = control.wall_offset_ms, "clock control");
             }
-            Err(problem) => tracing::warn!(target: LOG_TARGET, %problem, "clock control file ignored"),
+            Err(problem) => tracing::warn!(%problem, "clock control file ignored"),
         }
         self.control_text = text;
     }

@@ -60,7 +60,7 @@ pub(crate) fn raise_file_limit() -> usize {
     let files = match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
         Ok(()) => hard,
         Err(error) => {
-            tracing::info!(target: "gossip_worker::node", %error, soft, "cannot raise the limit on open files");
+            tracing::info!(%error, soft, "cannot raise the limit on open files");
             soft
         }
     };

@@ -8,8 +8,6 @@ use crate::config::Settings;
 use crate::driver::{Handle, StatusPage};
 use crate::transport::{Addresses, Local, node_id_at};
 
-const LOG_TARGET: &str = "gossip_worker::moves";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// After this long without a leader, a node suspects that addresses have changed.
@@ -87,7 +85,6 @@ async fn record_next_move(page: &StatusPage, core: &Handle, addresses: &Addresse
     match core.change(change).await {
         Ok(_) => {
             tracing::info!(
-                target: LOG_TARGET,
                 node = member.name,
                 %address,
                 before = member.address,
@@ -97,7 +94,6 @@ async fn record_next_move(page: &StatusPage, core: &Handle, addresses: &Addresse
         // Another change is in progress, or leadership was lost.
         Err(failure) => {
             tracing::debug!(
-                target: LOG_TARGET,
                 node = member.name,
                 %failure,
                 "cannot record a node's new address yet"
@@ -125,7 +121,7 @@ async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
             Ok(node) if node != local.id => addresses.hint(node, seed),
             Ok(_) => {}
             Err(problem) => {
-                tracing::debug!(target: LOG_TARGET, %seed, %problem, "--join: no node of this cluster at this address")
+                tracing::debug!(%seed, %problem, "--join: no node of this cluster at this address")
             }
         }
     }
@@ -135,16 +131,10 @@ async fn check_own(own: &str, local: &Local, addresses: &Addresses) {
     match node_id_at(own, local).await {
         Ok(node) if node == local.id => addresses.found(node, own),
         Ok(node) => {
-            tracing::warn!(
-                target: LOG_TARGET,
-                address = own,
-                there = node,
-                "--advertise: another node already uses this address"
-            )
+            tracing::warn!(address = own, there = node, "--advertise: another node already uses this address")
         }
         Err(problem) => {
             tracing::warn!(
-                target: LOG_TARGET,
                 address = own,
                 %problem,
                 "--advertise: this node is unreachable at its advertised address"

@@ -17,8 +17,6 @@ use crate::driver::Handle;
 use crate::gossip::GossipView;
 use crate::log_throttle::LogThrottle;
 
-const LOG_TARGET: &str = "gossip_worker::tasks::keyless_leader";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Publishes this node's readiness, and hands over whenever necessary. It uses gossip, because a node with an expired
@@ -33,12 +31,12 @@ pub(crate) async fn hand_over(core: Handle, gossip: GossipView, auth: Auth) {
             && let Some(to) = successor(&core, &gossip).await
         {
             if throttle.is_due(reason) {
-                tracing::warn!(target: LOG_TARGET, to, reason, "this node is not ready: transferring the leadership");
+                tracing::warn!(to, reason, "this node is not ready: transferring the leadership");
             }
             if let Err(failure) = core.change(Change::TransferLeader { to: Some(to) }).await
                 && throttle.is_due("failure")
             {
-                tracing::info!(target: LOG_TARGET, %failure, "leadership transfer failed");
+                tracing::info!(%failure, "leadership transfer failed");
             }
         }
         sleep(POLL_INTERVAL).await;

@@ -5,8 +5,6 @@ use std::io::{self, IsTerminal};
 use gossip_common::signals::is_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-const LOG_TARGET: &str = "gossip_worker::signals";
-
 #[derive(Debug)]
 pub(crate) struct Signals {
     terminate: Signal,
@@ -34,13 +32,13 @@ impl Signals {
     pub(crate) async fn shutdown_requested(&mut self) {
         loop {
             tokio::select! {
-                _ = self.terminate.recv() => return tracing::info!(target: LOG_TARGET, "SIGTERM: stopping"),
-                _ = self.interrupt.recv() => return tracing::info!(target: LOG_TARGET, "SIGINT: stopping"),
+                _ = self.terminate.recv() => return tracing::info!("SIGTERM: stopping"),
+                _ = self.interrupt.recv() => return tracing::info!("SIGINT: stopping"),
                 _ = self.hangup.recv() => {
                     if self.has_terminal {
-                        return tracing::info!(target: LOG_TARGET, "SIGHUP: stopping");
+                        return tracing::info!("SIGHUP: stopping");
                     }
-                    tracing::info!(target: LOG_TARGET, "SIGHUP: ignored; credential files are reloaded automatically");
+                    tracing::info!("SIGHUP: ignored; credential files are reloaded automatically");
                 }
             }
         }
