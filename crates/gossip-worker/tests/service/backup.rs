@@ -27,7 +27,7 @@ fn restore(file: &Path, data: &Path, id: &str, peers: &str, more: &[&str]) -> Ou
 }
 
 /// Restores a cluster of `count` nodes from a backup, with data folders under `folder`.
-async fn restored(file: &Path, folder: tempfile::TempDir, count: usize, more: &[&str]) -> Cluster {
+pub(crate) async fn restored(file: &Path, folder: tempfile::TempDir, count: usize, more: &[&str]) -> Cluster {
     let addresses = free_addresses(count);
     let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
     let peers = peers.join(",");
