@@ -10,6 +10,5 @@ mod guard_retries;
 mod late_answers;
 mod old_node;
 mod owner;
-mod released;
 mod support;
 mod work;
