@@ -135,12 +135,9 @@ pub(crate) fn load(message: Option<v1::Run>) -> Result<RunLoad, Error> {
 }
 
 pub(crate) fn summary(shard: v1::Shard) -> Result<ShardSummary, Error> {
-    Ok(ShardSummary {
-        moved_ms: shard.moved_ms,
-        skipped: shard.skipped,
-        // Older nodes always send the metadata.
-        shard: info(v1::Shard { metadata: Vec::new(), ..shard })?,
-    })
+    let moved_ms = shard.moved_ms;
+    let skipped = shard.skipped;
+    Ok(ShardSummary { shard: info(shard)?, moved_ms, skipped })
 }
 
 pub(crate) fn progress(shard: Option<v1::Shard>) -> Result<ShardProgress, Error> {

@@ -119,7 +119,7 @@ impl Client {
     /// `wait`. To choose the node, use `client.pinned("host:port").digest(…)`.
     ///
     /// # Errors
-    /// `OVERLOADED` while the node computes another digest. `TRANSPORT` if its build is too old.
+    /// `OVERLOADED` while the node computes another digest.
     pub async fn digest(&self, index: u64, wait: Duration) -> Result<NodeDigest, Error> {
         // A large state takes longer than a usual attempt may.
         let time = self.options().deadline.saturating_add(wait);
@@ -178,10 +178,7 @@ impl Client {
                 let is_final = !response.digest.is_empty();
                 (Ok(response), is_final)
             }
-            Err(error) => {
-                let is_too_old = error.definite && error.reason == crate::error::TRANSPORT;
-                (Err(format!("{}: {}", error.reason, error.message)), is_too_old || !error.is_passing())
-            }
+            Err(error) => (Err(format!("{}: {}", error.reason, error.message)), !error.is_passing()),
         };
         (ComparedNode { node: member.node.clone(), response }, is_final)
     }
@@ -197,7 +194,7 @@ mod tests {
             let response = NodeDigest { build: (*build).into(), digest: (*digest).into(), ..NodeDigest::default() };
             ComparedNode {
                 node: "n".into(),
-                response: if build.is_empty() { Err("too old".into()) } else { Ok(response) },
+                response: if build.is_empty() { Err("no response".into()) } else { Ok(response) },
             }
         };
         Comparison { index: 7, nodes: nodes.iter().map(node).collect() }.agreement()

@@ -263,7 +263,7 @@ impl Pool {
     /// Whether a node of `cluster` at this address is one of ours. Only the endpoints decide which cluster that is.
     pub(crate) fn accepts(&self, address: &String, cluster: &Cluster) -> bool {
         let learned = &self.lock().learned;
-        self.endpoints.contains(address) || learned.addresses.is_empty() || learned.cluster.matches(cluster)
+        self.endpoints.contains(address) || learned.addresses.is_empty() || learned.cluster == *cluster
     }
 
     /// The endpoints, and then the other members' addresses. Unresponsive ones come last.

@@ -16,7 +16,7 @@ use crate::endpoints::Pool;
 use crate::learned::{Cluster, FOLLOWER_DELAY, PROBE_INTERVAL};
 use crate::token::Token;
 
-/// The pause between requests doubles while they bring nothing new, as those to a node up to 0.6.0 do.
+/// The pause between requests doubles while no node responds.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -74,7 +74,8 @@ impl Follower {
         let mut service = ClusterServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER);
         let response = timeout(STATUS_TIMEOUT, service.status(self.request(v1::StatusRequest {}))).await.ok()?.ok()?;
 
-        let fence_offset = response.metadata().get(FENCE_OFFSET).and_then(|offset| offset.to_str().ok()?.parse().ok());
+        let fence_offset =
+            response.metadata().get(FENCE_OFFSET).and_then(|offset| offset.to_str().ok()?.parse().ok())?;
         let status = response.into_inner();
         let cluster = Cluster { id: status.cluster_id, fence_offset };
         (status.ready && self.pool.upgrade()?.accepts(address, &cluster)).then_some((service, cluster, status.node_id))
@@ -92,9 +93,6 @@ impl Follower {
 
             // An empty response announces a change.
             let addresses: Vec<String> = members.into_iter().map(|member| member.address).collect();
-            if addresses != known {
-                self.pause = FIRST_PAUSE;
-            }
             if !addresses.is_empty() {
                 known = addresses;
                 self.pool.upgrade()?.learn(address, &cluster, known.clone());
@@ -102,6 +100,7 @@ impl Follower {
             if let Some(own_address) = own_address {
                 self.pool.upgrade()?.note_route(address, own_address);
             }
+            self.pause = FIRST_PAUSE;
             self.wait().await;
         }
     }

@@ -22,8 +22,8 @@ pub const LOCKS: &str = "@locks";
 pub struct LockInfo {
     /// The lock's shard in the run [`LOCKS`].
     pub shard: ShardInfo,
-    /// When the holder got the lock, in milliseconds on the lease clock. `None` without a lease, and from nodes up to
-    /// version 0.4.0.
+    /// When the holder got the lock, in milliseconds on the lease clock. `None` without a lease, or for a grant below
+    /// cluster level 1.
     pub acquired_ms: Option<u64>,
 }
 

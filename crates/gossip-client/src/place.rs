@@ -26,7 +26,7 @@ pub struct LogPlace {
 }
 
 /// Runs `call` and also returns the log position of its last response. The position is `None` if the request never
-/// reached the state machine, or if the node's build is too old to report it.
+/// reached the state machine.
 ///
 /// ```no_run
 /// # async fn example(client: gossip_client::Client, lease: gossip_client::LeaseRef) -> Result<(), gossip_client::Error> {

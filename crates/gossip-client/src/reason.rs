@@ -38,8 +38,8 @@ macro_rules! reasons {
     };
 }
 
-/// Keeps the numeric values of version 0.1.0: the server's newer reasons come after the client's
-/// own reasons and `Unknown`.
+/// `as` casts expose the numeric values, so they are part of the API, and a new reason must not shift another. The
+/// server's newer reasons therefore come after the client's own reasons and `Unknown`.
 const fn discriminant(position: Position) -> isize {
     const FIRST_NEW: isize = Position::LevelTooLow as isize;
     const FIRST_OWN: isize = Position::Unreachable as isize;

@@ -206,8 +206,7 @@ pub struct RunInfo {
 pub struct RunLoad {
     /// The run's status, counts and metadata.
     pub run: RunInfo,
-    /// The number of leases that are live at [`Read::lease_clock_ms`]. `None` if the node's build
-    /// is too old to report it.
+    /// The number of leases that are live at [`Read::lease_clock_ms`]. The service always reports it.
     pub leased: Option<u64>,
     /// The maximum number of live leases, if one is set. 0 means that the run is paused.
     pub limit: Option<u32>,
@@ -217,7 +216,7 @@ pub struct RunLoad {
     pub pool: bool,
     /// How long the run is kept after it has ended. `None` keeps it until it is deleted.
     pub retention: Option<Duration>,
-    /// The run's size, as quotas count it. `None` if the node's build is too old to report it.
+    /// The run's size, as quotas count it. The service always reports it.
     pub bytes: Option<u64>,
 }
 

@@ -8,9 +8,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use gossip_proto::errors::ErrorDetail;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::bytes_codec;
 use crate::client::Client;
@@ -52,15 +51,6 @@ impl Client {
 }
 
 async fn send(rpc: &dyn DynRpc, channel: Channel, request: Request<Duration>) -> Result<Response<AnyResponse>, Status> {
-    let response = bytes_codec::call(channel, rpc.path(), request.map(|wait| rpc.to_bytes(wait))).await;
-    let response = response.map_err(|status| match rpc.required_level() {
-        // No other node can serve the call either, because the cluster's level waits for this one.
-        Some(level) if status.code() == Code::Unimplemented => {
-            let problem =
-                format!("this call needs cluster level {level}, but a node runs an older build: upgrade every node");
-            ErrorDetail::new("LEVEL_TOO_LOW", problem).with("required-level", level).into_status()
-        }
-        _ => status,
-    })?;
+    let response = bytes_codec::call(channel, rpc.path(), request.map(|wait| rpc.to_bytes(wait))).await?;
     rpc.decode_response(response).map(Response::new).map_err(|error| Status::internal(error.to_string()))
 }

@@ -86,7 +86,7 @@ async fn the_own_address_of_a_node_behind_an_endpoint_is_not_used() {
 async fn a_learned_address_is_used_only_after_the_endpoints_and_once_it_has_answered_for_this_cluster() {
     let pool = pool(&["a:1", "b:2"]).unwrap();
     let [endpoint, member, foreign] = ["a:1", "member:1", "foreign:1"].map(String::from);
-    let cluster = |id: &str, offset| Cluster { id: id.into(), fence_offset: Some(offset) };
+    let cluster = |id: &str, fence_offset| Cluster { id: id.into(), fence_offset };
     pool.learn(&endpoint, &cluster("ours", 1), vec![endpoint.clone(), member.clone(), foreign.clone()]);
     let fail = |address| (pool.choose(away(address)).address, pool.unconfirmed());
     assert_eq!(fail("a:1"), ("b:2".into(), vec![]));

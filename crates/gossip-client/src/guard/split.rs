@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use super::LeaseGuard;
-use crate::client::Client;
+use crate::convert::need;
 use crate::error::Error;
 use crate::flow::Class;
 use crate::retry::ExtraRetries;
-use crate::types::{Consistency, ShardStatus};
+use crate::types::Consistency;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -43,10 +43,7 @@ impl LeaseGuard {
     async fn read_demand(&self) -> Result<Demand, Error> {
         let client = self.client.managed(Class::Read, ExtraRetries::NONE);
         let load = client.run_load(&self.run, Consistency::Stale).await?.value;
-        let leased = match load.leased {
-            Some(leased) => leased,
-            None => self.count_leases(&client).await?,
-        };
+        let leased = need(load.leased, "leased")?;
         let release = load.limit.is_some_and(|limit| leased > u64::from(limit));
         let poll_after = POLL_PER_LEASE.saturating_mul(u32::try_from(leased).unwrap_or(u32::MAX));
         Ok(Demand {
@@ -54,23 +51,6 @@ impl LeaseGuard {
             release,
             poll_after: poll_after.clamp(MIN_POLL, MAX_POLL),
         })
-    }
-
-    /// The fallback for a node whose build does not report the lease count. Stops at the first page with a free shard.
-    async fn count_leases(&self, client: &Client) -> Result<u64, Error> {
-        let mut leased = 0;
-        let mut after = None;
-        loop {
-            let status = Some(ShardStatus::Active);
-            let read = client.list_shards(&self.run, status, after.as_deref(), 0, Consistency::Stale).await?;
-            let leases = read.value.items.iter().filter_map(|shard| shard.lease.as_ref());
-            let live = leases.filter(|lease| lease.deadline_ms > read.lease_clock_ms).count();
-            leased += live as u64;
-            after = read.value.next;
-            if after.is_none() || live < read.value.items.len() {
-                return Ok(leased);
-            }
-        }
     }
 
     /// Moves the keys from `at` onwards to a new shard, and retries until the outcome is known. Returns

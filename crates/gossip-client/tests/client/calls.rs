@@ -257,5 +257,5 @@ async fn a_call_reports_its_log_position_if_the_service_sends_one() {
     assert_eq!(refused.unwrap_err().reason, "FENCE_MISMATCH");
     assert_eq!(place, Some(LogPlace { index: 14, effect_index: 0, lease_clock_ms: 800 }));
     let (released, place) = with_place(client.release(client.op_id(), "r", &lease)).await;
-    assert_eq!((released, place), (Ok(()), None), "an older node reports no position");
+    assert_eq!((released, place), (Ok(()), None), "the response has no position");
 }

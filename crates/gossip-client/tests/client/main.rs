@@ -8,7 +8,6 @@ mod cancellation;
 mod guard;
 mod guard_retries;
 mod late_answers;
-mod old_node;
 mod owner;
 mod support;
 mod work;
