@@ -91,12 +91,6 @@ impl ShardState {
         ShardState::parse(token).unwrap_or_default()
     }
 
-    /// Whether a worker of version 0.2 writes this token when it starts an item.
-    /// It is quick for the tokens of other runs.
-    pub fn is_from_old_worker(token: &[u8]) -> bool {
-        token.starts_with(br#"{"running":"#) && ShardState::parse(token).is_some_and(|state| state.usage.is_none())
-    }
-
     /// Whether a job worker has completed the shard, given that someone has.
     /// A worker of version 0.2 leaves its last record of a running item.
     pub fn confirms_completion(&self) -> bool {

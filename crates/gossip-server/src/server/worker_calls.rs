@@ -4,7 +4,7 @@ use gossip_core::coordination::{Answer, Invalid, Op, ShardId, WorkerId};
 use gossip_proto::v1;
 use tonic::Status;
 
-use super::convert::{cursor, lease, wire_checkpoint, wire_child, wire_grant};
+use super::convert::{cursor, lease, wire_child, wire_cursor, wire_grant};
 use super::{ServiceState, Target, unexpected_response};
 use crate::auth::AuthContext;
 
@@ -64,7 +64,9 @@ impl ServiceState {
         let op =
             lease(request.lease, &self.fence_offset).and_then(|lease| Ok(Op::Checkpoint { lease, cursor: moved? }));
         match self.mutate(target!(auth, request), 0, op).await? {
-            (Answer::Checkpointed { cursor }, write) => Ok(wire_checkpoint(cursor, write, &self.fence_offset)),
+            (Answer::Checkpointed { cursor }, write) => {
+                Ok(v1::CheckpointResponse { cursor: Some(wire_cursor(cursor)), write })
+            }
             other => Err(unexpected_response(&other)),
         }
     }

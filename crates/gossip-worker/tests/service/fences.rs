@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, Cursor, OpId, Options, with_place};
+use gossip_client::{Client, Consistency, OpId, Options};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -65,24 +65,6 @@ async fn a_write_accepts_the_fence_with_or_without_the_offset_but_no_other() {
     for (fence, is_accepted) in [(1, true), (offset + 1, true), (offset, false), (offset + 2, false), (2, false)] {
         lease.fence = fence;
         assert_eq!(client.renew(OpId::random(), RUN, &lease, LEASE).await.is_ok(), is_accepted, "{fence}");
-    }
-}
-
-#[tokio::test]
-async fn only_a_job_worker_of_version_0_2_gets_the_offset_in_its_log_index() {
-    let cluster = Cluster::start(1, &[]).await;
-    cluster.prepare(1).await;
-    let client = &cluster.client;
-    let lease = client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap().lease;
-    let old = r#"{"running":{"worker":"w","process":1,"items":1},"crashes":0"#;
-    let usage = r#""usage":{"command":"c","hash":1,"started_ms":1,"updated_ms":1}"#;
-    let tokens =
-        [(format!("{old}}}"), client.fence_offset()), (format!("{old},{usage}}}"), 0), (r#"{"running":1}"#.into(), 0)];
-    for (token, added) in tokens {
-        let cursor = Cursor { key: b"k".into(), token: token.clone().into() };
-        let place = with_place(client.checkpoint(OpId::random(), RUN, &lease, cursor)).await.1.unwrap();
-        // A retry would have a higher `index`.
-        assert!(place.effect_index > added && place.effect_index - added <= place.index, "{token}: {place:?}");
     }
 }
 
