@@ -20,7 +20,7 @@ pub const MARKS: usize = 64;
 /// A process start, as announced to peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// The start counter, from 1. Zero if the peer does not report it.
+    /// The start counter, from 1. Zero until the first start is recorded.
     pub count: u64,
     /// The random nonces of the most recent starts, ending with this start's.
     pub marks: VecDeque<u64>,

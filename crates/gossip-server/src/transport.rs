@@ -57,8 +57,7 @@ const SET_BACK: &str = "set-back";
 /// Error metadata: the data folder id of the node that rejects the caller.
 const LIFE: &str = "life";
 
-/// Metadata of the stream for entries and snapshots, and of the greeting of a node that accepts such a stream.
-/// Builds up to 0.3.0 allow one stream from each peer.
+/// Metadata of the stream for entries and snapshots.
 const DATA_LANE: &str = "gossip-data-lane";
 
 fn mark_data_lane(metadata: &mut MetadataMap) {
@@ -190,7 +189,7 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
 /// # Errors
 /// The peer is unreachable or rejects this node.
 pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result<v1::GreetResponse, Refused> {
-    send_greeting(channel, hello, look, GREETING_TIMEOUT).await.map(tonic::Response::into_inner)
+    send_greeting(channel, hello, look, GREETING_TIMEOUT).await
 }
 
 async fn send_greeting(
@@ -198,11 +197,11 @@ async fn send_greeting(
     hello: v1::PeerHello,
     look: bool,
     timeout: Duration,
-) -> Result<tonic::Response<v1::GreetResponse>, Refused> {
+) -> Result<v1::GreetResponse, Refused> {
     let request = v1::GreetRequest { hello: Some(hello), look };
     let mut client = PeerServiceClient::new(channel);
     match tokio::time::timeout(timeout, client.greet(request)).await {
-        Ok(Ok(response)) => Ok(response),
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Err(_) => Err(Refused::no_response()),
         Ok(Err(status)) => {
             let detail = ErrorDetail::from_status(&status);

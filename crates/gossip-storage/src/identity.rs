@@ -19,7 +19,7 @@ use crate::starts::Starts;
 
 pub(crate) const FILE: &str = "identity";
 
-/// The file that marks a state as different from the majority's. Builds up to 0.4.0 ignore it.
+/// The file that marks a state as different from the majority's.
 const DIFFERS: &str = "differs";
 
 /// A folder with only these entries counts as empty. An interrupted first startup leaves the first two behind, and

@@ -99,7 +99,7 @@ mod tests {
         for _ in 0..MARKS {
             assert!(!observer.meet(N3, &start(), &known_peers()).unwrap());
         }
-        // The first release does not report its starts, so it cannot be checked.
+        // A node that has recorded no start cannot be checked.
         assert!(observer.knows(N3, &Start::default()));
     }
 

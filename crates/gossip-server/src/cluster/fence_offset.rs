@@ -42,7 +42,7 @@ pub(crate) fn propose(raise_to: Level) -> u64 {
 }
 
 /// Combines two proposals. The result is the same in any order, and if either is already a result.
-/// The highest wins, so one correct clock is enough. An older build proposes 0, and then no node may use an offset.
+/// The highest wins, so one correct clock is enough. A held founder may propose 0, and then no node uses an offset.
 pub(crate) fn agree(one: u64, other: u64) -> u64 {
     if one.min(other) == 0 { 0 } else { one.max(other) }
 }

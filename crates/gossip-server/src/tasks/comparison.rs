@@ -21,7 +21,7 @@ use crate::store::IdentityFile;
 use crate::system::os::thread;
 
 /// The gossip entry with a node's newest digest, as `hash@index`. It is empty from the node's start until its first
-/// comparison, and [`PENDING`] during that. Builds up to 0.4.0 do not publish it.
+/// comparison, and [`PENDING`] during that.
 const DIGEST: &str = "digest";
 const PENDING: &str = "pending";
 

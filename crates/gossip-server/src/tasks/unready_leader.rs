@@ -8,7 +8,6 @@ use std::time::Duration;
 use gossip_common::condition::READY;
 use gossip_core::consensus::{Change, Member, Role};
 use gossip_core::gossip::MemberView;
-use gossip_core::gossip::keys::ROLE;
 use gossip_core::gossip::membership::Status;
 use tokio::time::sleep;
 
@@ -53,6 +52,5 @@ async fn successor(core: &Handle, gossip: &GossipView) -> Option<String> {
 }
 
 fn is_ready(node: &MemberView) -> bool {
-    // Builds up to 0.4.0 publish their role, but not their readiness.
-    node.state.status == Status::Alive && node.fact(READY).unwrap_or(node.facts.contains_key(ROLE))
+    node.state.status == Status::Alive && node.fact(READY) == Some(true)
 }

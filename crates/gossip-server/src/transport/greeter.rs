@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::{BoxFuture, Fuse, FusedFuture, FutureExt};
 use gossip_proto::v1;
 use tokio::time::sleep;
-use tonic::Response;
 use tonic::transport::Channel;
 
 use super::{GREETING_TIMEOUT, Local, Refused, connect_link, send_greeting};
@@ -20,7 +19,7 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection whose greeting was answered.
 pub(super) struct Greeted<'a> {
     pub(super) channel: Channel,
-    pub(super) response: Response<v1::GreetResponse>,
+    pub(super) response: v1::GreetResponse,
     /// Resolves when a CA is removed that was trusted when this connection was opened.
     pub(super) ca_removed: BoxFuture<'a, ()>,
 }

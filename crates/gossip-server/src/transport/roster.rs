@@ -133,9 +133,7 @@ impl Roster {
             self.core.report_rejection(driver::PeerRejection::Incompatible(problem));
         }
 
-        // An older build does not say whether it has a leader. Its Raft messages then stop this node.
-        let may_be_right = is_unconfirmed && hello.standing.is_none();
-        let is_unknown = !self.is_known(hello.from) && *self.core.ready().borrow() && !may_be_right;
+        let is_unknown = !self.is_known(hello.from) && *self.core.ready().borrow();
         let has_other_name = members.nodes.iter().any(|member| member.id == hello.from && member.name != *name);
         let problem = if knows_other_folder || has_other_offset {
             format!(

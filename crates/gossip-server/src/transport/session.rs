@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
-use futures::future::BoxFuture;
-use gossip_core::consensus::is_measurement;
 use gossip_proto::errors::{ErrorDetail, reason};
 use gossip_proto::v1;
 use gossip_proto::v1::peer_message::Message as Frame;
@@ -22,7 +20,7 @@ use super::codec::{self, frame};
 use super::greeter::{Greeted, Greeter};
 use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
-use super::{DATA_LANE, Local, Refused, liveness, mark_data_lane, snapshot};
+use super::{Local, Refused, liveness, mark_data_lane, snapshot};
 use crate::driver::Handle;
 use crate::store::IdentityFile;
 use crate::system::runtime::when_woken;
@@ -68,30 +66,16 @@ pub(super) struct Session<'a> {
     pub(super) core: &'a Handle,
 }
 
-struct Connection<'a> {
-    channel: Channel,
-    ca_removed: BoxFuture<'a, ()>,
-    /// The peer's build knows neither the data lane nor pings.
-    is_old: bool,
-}
-
 impl<'a> Session<'a> {
     pub(super) async fn run(&self, greeter: &mut Greeter<'a>, presence: &Presence, queue: &mut Waiting) -> End {
-        let Connection { channel, ca_removed, is_old } = match self.connect(greeter).await {
-            Ok(connection) => connection,
+        let Greeted { channel, ca_removed, .. } = match self.connect(greeter).await {
+            Ok(greeted) => greeted,
             Err(refused) => return End::Refused(refused),
         };
         let (frames, stream) = self.frames();
         let (packets, gossip_frames) = mpsc::channel(GOSSIP_IN_FLIGHT);
         let mut request = Request::new(Merged::new(stream, gossip_frames));
         presence.write(request.metadata_mut());
-        let data = async {
-            if is_old {
-                self.forward(&mut queue.data, &frames, is_old).await
-            } else {
-                self.run_data_lane(&mut queue.data).await
-            }
-        };
 
         self.peer.is_connected.store(true, Ordering::Relaxed);
         let end = tokio::select! {
@@ -99,9 +83,9 @@ impl<'a> Session<'a> {
             biased;
             end = when_woken(call(channel, request)) => end,
             () = ca_removed => End::Lost("a CA was removed, so the peer must be verified again".into()),
-            end = self.forward(&mut queue.control, &frames, is_old) => end,
+            end = self.forward(&mut queue.control, &frames) => end,
             () = when_woken(forward_gossip(&mut queue.gossip, &packets)) => End::Lost(INTERRUPTED.into()),
-            end = data => end,
+            end = self.run_data_lane(&mut queue.data) => end,
         };
         self.peer.is_connected.store(false, Ordering::Relaxed);
         end
@@ -110,9 +94,9 @@ impl<'a> Session<'a> {
     async fn run_data_lane(&self, waiting: &mut mpsc::Receiver<Box<Message>>) -> End {
         let deadline = Instant::now() + DATA_LANE_TIMEOUT;
         let mut greeter = Greeter::default();
-        let Connection { channel, is_old, .. } = loop {
+        let channel = loop {
             match self.connect(&mut greeter).await {
-                Ok(connection) => break connection,
+                Ok(greeted) => break greeted.channel,
                 // A peer with many clients accepts few new connections, so keep the one that it has accepted.
                 Err(Refused::Unreachable(_)) if Instant::now() < deadline => sleep(DATA_LANE_RETRY).await,
                 Err(refused) => return End::Refused(refused),
@@ -123,19 +107,18 @@ impl<'a> Session<'a> {
         mark_data_lane(request.metadata_mut());
         tokio::select! {
             end = when_woken(call(channel, request)) => end,
-            end = self.forward(waiting, &frames, is_old) => end,
+            end = self.forward(waiting, &frames) => end,
         }
     }
 
-    async fn connect(&self, greeter: &mut Greeter<'a>) -> Result<Connection<'a>, Refused> {
-        let Greeted { channel, response, ca_removed } =
-            greeter.attempt(self.local, self.hello(), &self.peer.address).await?;
-        let knows = response.get_ref().level;
+    async fn connect(&self, greeter: &mut Greeter<'a>) -> Result<Greeted<'a>, Refused> {
+        let greeted = greeter.attempt(self.local, self.hello(), &self.peer.address).await?;
+        let knows = greeted.response.level;
         let level = *self.core.level().borrow();
         if knows < level.0 {
             return Err(Refused::Behind(level, knows));
         }
-        Ok(Connection { channel, ca_removed, is_old: !response.metadata().contains_key(DATA_LANE) })
+        Ok(greeted)
     }
 
     fn hello(&self) -> v1::PeerHello {
@@ -155,16 +138,8 @@ impl<'a> Session<'a> {
         (frames, stream)
     }
 
-    async fn forward(
-        &self,
-        waiting: &mut mpsc::Receiver<Box<Message>>,
-        frames: &mpsc::Sender<v1::PeerMessage>,
-        is_old: bool,
-    ) -> End {
+    async fn forward(&self, waiting: &mut mpsc::Receiver<Box<Message>>, frames: &mpsc::Sender<v1::PeerMessage>) -> End {
         while let Some(message) = waiting.recv().await {
-            if is_old && is_measurement(&message) {
-                continue;
-            }
             if !send_message(message, frames, self.core).await {
                 return End::Lost(INTERRUPTED.into());
             }

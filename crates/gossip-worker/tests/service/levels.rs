@@ -70,6 +70,7 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
 async fn a_build_that_does_not_support_the_level_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
     until("the new level", async || level(&cluster, 0).await == Some(4)).await;
+    cluster.client.add_node("n2", "127.0.0.1:9").await.unwrap();
     let node = format!("http://{}", cluster.nodes[0].address);
     let cluster_id = retried(async || cluster.at(0).status().await).await.unwrap().cluster_id;
     let hello = |level| v1::PeerHello {
@@ -94,7 +95,6 @@ async fn a_build_that_does_not_support_the_level_is_rejected() {
     assert_eq!(ErrorDetail::from_status(&greet(2).await.unwrap_err()).reason, "LEVEL_UNKNOWN");
     assert_eq!(greet(4).await.unwrap().into_inner().level, 4);
 
-    cluster.client.add_node("n2", "127.0.0.1:9").await.unwrap();
     let mut service = ClusterServiceClient::connect(node).await.unwrap();
     let join = v1::JoinRequest { node: "n2".into(), address: "127.0.0.1:9".into(), level: 0 };
     let refused = ErrorDetail::from_status(&service.join(join).await.unwrap_err());
