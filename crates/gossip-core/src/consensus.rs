@@ -53,4 +53,4 @@ pub use incoming::BadMessage;
 pub use leadership::Cause;
 pub use log::StartError;
 pub use machine::{Encoder, Garbage, RestoreError, Sink, StateMachine, Turn};
-pub use wire::{Lane, is_measurement};
+pub use wire::Lane;

@@ -97,7 +97,11 @@ impl<M: StateMachine> Group<M> {
         if !self.members.nodes.iter().any(|member| member.id == message.from) {
             return;
         }
-        let report = if rules::accepts_health_report(self.planted) { wire::report(message) } else { Report::default() };
+        let report = if rules::accepts_health_report(self.planted) {
+            wire::report(message)
+        } else {
+            Report { sent: None, echo: Some(self.now), is_behind: false }
+        };
         let contact = self.contacts.get_mut(message.from);
         contact.message = Some(self.now);
         let is_newest = contact.peer_time <= report.sent;

@@ -90,7 +90,7 @@ impl Leadership {
             Observation::WriteFinished(ticket) => self.syncs.finish(ticket, now),
             Observation::Heartbeat { from, echo, delay } => {
                 // The leader echoes a time with its next heartbeat.
-                self.record_echo(view, from, echo, self.settings.longest_heartbeat_interval());
+                self.record_echo(view, from, echo, self.settings.heartbeat_interval);
                 let links = Delay { time: self.peers.round_trip(from, self.since), cause: Cause::SlowLinks };
                 self.takeover.record_delay(delay.max(links), now);
                 if echo.is_some_and(|echo| echo < self.since) {

@@ -13,8 +13,8 @@ use std::time::Duration;
 use super::contacts::Contact;
 use crate::time::Time;
 
-/// The readiness fields of a message. Builds up to 0.2.0 send the default.
-#[derive(Clone, Copy, Debug, Default)]
+/// The readiness fields of a message.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Report {
     pub(super) sent: Option<Time>,
     pub(super) echo: Option<Time>,
@@ -36,11 +36,8 @@ pub(super) struct Readiness {
 impl Contact {
     pub(super) fn record_report(&mut self, report: Report, now: Time) {
         self.peer_time = report.sent;
-        self.confirmed = match report {
-            Report { sent: None, .. } => Some(now),
-            Report { is_behind: true, .. } => None,
-            Report { echo, .. } => self.confirmed.max(echo.filter(|echo| *echo <= now)),
-        };
+        let echo = report.echo.filter(|echo| *echo <= now);
+        self.confirmed = if report.is_behind { None } else { self.confirmed.max(echo) };
     }
 }
 

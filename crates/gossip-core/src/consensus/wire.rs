@@ -10,7 +10,7 @@
 //! | a repeated `MsgAppend` | `context` | the terms of its omitted entries |
 //! | `MsgCheckQuorum`, which Raft never sends | `context` | a ping or a pong |
 //!
-//! Raft does not read these fields in these messages, so builds that do not know them ignore them and leave them zero.
+//! Raft does not read these fields in these messages.
 
 use std::time::Duration;
 
@@ -54,8 +54,8 @@ impl Measurement {
     }
 }
 
-/// Whether this is a ping or a pong. Builds up to 0.3.0 would log it as an invalid message.
-pub fn is_measurement(message: &Message) -> bool {
+/// Whether this is a ping or a pong.
+pub(super) fn is_measurement(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgCheckQuorum && !message.context.is_empty()
 }
 

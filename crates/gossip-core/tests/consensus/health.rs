@@ -166,18 +166,6 @@ fn a_voter_with_an_unapplied_membership_change_forgets_a_silent_leader() {
     assert_forgets_leader_while_cut_off(&mut net, follower, Role::Follower);
 }
 
-#[test]
-fn a_follower_of_an_older_leader_is_ready_without_a_report() {
-    let (mut net, leader, follower) = cluster(5);
-    net.cut.insert((follower, leader));
-    net.run(SECOND * 2);
-    assert!(!net.group(follower).status().ready);
-    let term = net.group(leader).status().term;
-    let plain = Message { msg_type: MessageType::MsgHeartbeat, to: follower, from: leader, term, ..Message::default() };
-    net.input(follower, Input::Message(Box::new(plain)));
-    assert!(net.group(follower).status().ready);
-}
-
 /// Delivers the oldest messages of a delayed link, up to and including one of this type.
 fn deliver_through(net: &mut Net, link: (u64, u64), kind: MessageType) {
     let queue = net.delayed.get_mut(&link).expect("a delayed link");
@@ -261,19 +249,6 @@ fn a_follower_is_ready_after_its_clock_starts_again() {
     net.input(leader, Input::Message(Box::new(before_reboot)));
     net.run(SECOND * 2);
     assert_eq!(state(&net, follower), (true, Some(3)));
-}
-
-#[test]
-fn a_leader_of_older_followers_is_ready_without_an_echo() {
-    let (mut net, leader, from) = cluster(11);
-    net.isolate(leader);
-    let term = net.group(leader).status().term;
-    let plain = Message { msg_type: MessageType::MsgHeartbeatResponse, to: leader, from, term, ..Message::default() };
-    for _ in 0..100 {
-        net.input(leader, Input::Message(Box::new(plain.clone())));
-        net.run(STEP);
-        assert!(net.group(leader).status().ready);
-    }
 }
 
 #[test]

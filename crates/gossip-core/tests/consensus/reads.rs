@@ -19,12 +19,10 @@ pub(crate) enum Repeat {
     Retry,
     /// The network duplicates it.
     Duplicate,
-    /// A follower of an older release retries with the same context.
-    OldRelease,
 }
 
 impl Repeat {
-    pub(crate) const ALL: [Repeat; 3] = [Repeat::Retry, Repeat::Duplicate, Repeat::OldRelease];
+    pub(crate) const ALL: [Repeat; 2] = [Repeat::Retry, Repeat::Duplicate];
 }
 
 /// Takes the delayed messages of one type from a link.
@@ -38,8 +36,8 @@ fn deliver(net: &mut Net, messages: impl IntoIterator<Item = Message>) {
     }
 }
 
-/// A request as older releases send it. They ignore a response unless it has exactly this context.
-fn old_request(from: u64, to: u64) -> Message {
+/// A forwarded read with a fixed context.
+fn read_request(from: u64, to: u64) -> Message {
     let context = [from, 77, 1].map(u64::to_be_bytes).concat();
     let entries = vec![Entry { data: context.into(), ..Entry::default() }].into();
     Message { msg_type: MessageType::MsgReadIndex, from, to, entries, ..Message::default() }
@@ -54,7 +52,6 @@ pub(crate) fn read_at_a_replaced_leader(repeat: Repeat, planted: Planted) {
     let link = (follower, old);
     net.delayed.insert(link, Vec::new());
     let requests = match repeat {
-        Repeat::OldRelease => vec![old_request(follower, old); 2],
         Repeat::Duplicate => {
             net.read(follower);
             net.run(MOMENT);
@@ -101,7 +98,7 @@ fn a_follower_gets_its_own_context_back_for_each_copy_of_a_request() {
     let leader = net.await_leader();
     let follower = leader % 3 + 1;
     net.delayed.insert((leader, follower), Vec::new());
-    let request = old_request(follower, leader);
+    let request = read_request(follower, leader);
     deliver(&mut net, [request.clone(), request.clone()]);
     net.run(MOMENT);
     let responses = take(&mut net, (leader, follower), MessageType::MsgReadIndexResp);

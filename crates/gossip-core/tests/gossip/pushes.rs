@@ -75,7 +75,6 @@ fn only_clusters_up_to_the_limit_push() {
     }
 }
 
-/// With pushing off, a node behaves as earlier releases do.
 #[test]
 fn a_node_that_does_not_push_accepts_pushes() {
     let (mut net, all) = quiet(3, |config| {

@@ -44,8 +44,7 @@ impl Timer {
         self.is_stopped = view.leader.is_none() && (is_writing || majority_is_writing);
     }
 
-    /// The timeout while no majority is measured, for example because older builds do not respond to pings. It doubles
-    /// with each term that ended without a commit.
+    /// The timeout while no majority is measured. It doubles with each term that ended without a commit.
     fn estimate(&self, view: &View, peers: &Peers) -> Duration {
         let failed_terms = view.term.saturating_sub(self.commit_term + 1);
         let grown = doubled(self.settings.election_timeout, u32::try_from(failed_terms).unwrap_or(u32::MAX));

@@ -107,13 +107,6 @@ pub(crate) struct Settings {
     pub(crate) adapts_timeout: bool,
 }
 
-impl Settings {
-    /// A leader of 0.3.0 or older sends only five heartbeats in an election timeout.
-    pub(super) fn longest_heartbeat_interval(&self) -> Duration {
-        self.election_timeout / 5
-    }
-}
-
 /// Raft's state on this node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View<'a> {
