@@ -116,7 +116,7 @@ fn not_empty(dir: &DataDir, node: &str) -> Exit {
 #[expect(clippy::disallowed_methods, reason = "a simulated folder has no owner")]
 pub(crate) fn ownership_warning(data: &Path) -> Option<String> {
     const ROOT: u32 = 0;
-    let is_root = std::fs::metadata("/proc/self").ok()?.uid() == ROOT;
+    let is_root = rustix::process::geteuid().is_root();
     let data = std::path::absolute(data).ok()?;
     let folder = data.ancestors().find_map(|folder| std::fs::metadata(folder).ok())?;
     let (user, group) = (folder.uid(), folder.gid());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_client::{Agreement, Amounts, Client, Consistency, Error, Options, Reason, ShardSpec};
+use procfs::process::Process;
 use tokio::task::JoinSet;
 
 use super::quotas;
@@ -115,12 +116,9 @@ async fn every_accepted_run_finishes_through_a_restart_and_a_snapshot_transfer()
 
 /// The peak memory of each process that this thread has started.
 fn peak_memory_mib() -> Vec<u64> {
-    let peak = |pid: &str| {
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let kib = status.split_once("VmHWM:").unwrap().1.split_whitespace().next().unwrap();
-        kib.parse::<u64>().unwrap() >> 10
-    };
-    fs::read_to_string("/proc/thread-self/children").unwrap().split_whitespace().map(peak).collect()
+    let this_thread = Process::myself().unwrap().task_from_tid(nix::unistd::gettid().as_raw()).unwrap();
+    let peak = |pid: u32| Process::new(pid.cast_signed()).unwrap().status().unwrap().vmhwm.unwrap() >> 10;
+    this_thread.children().unwrap().into_iter().map(peak).collect()
 }
 
 /// Another program takes all of a disk but 12 MiB.
