@@ -1,7 +1,7 @@
 //! How a node gets its identity and its state before it serves.
 
 pub(crate) mod discover;
-pub mod join;
+pub(crate) mod join;
 pub(crate) mod load;
 pub(crate) mod lost_disk;
 pub mod restore;

@@ -1,6 +1,6 @@
 //! What all nodes of a cluster agree on: the initial state, the fence offset and the level.
 
 pub(crate) mod digests;
-pub mod fence_offset;
+pub(crate) mod fence_offset;
 pub mod founding;
-pub mod levels;
+pub(crate) mod levels;

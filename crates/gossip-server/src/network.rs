@@ -1,4 +1,4 @@
 //! Addresses and incoming connections, for both clients and peers.
 
 pub(crate) mod accept;
-pub mod address;
+pub(crate) mod address;

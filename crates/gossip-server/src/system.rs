@@ -5,7 +5,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this module wraps those methods")]
 
-pub mod clock;
+pub(crate) mod clock;
 pub(crate) mod exit;
 pub(crate) mod memory_limit;
 #[cfg_attr(feature = "unstable-simulation", path = "system/simulated_os.rs")]

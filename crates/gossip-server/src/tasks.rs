@@ -2,7 +2,7 @@
 
 pub(crate) mod comparison;
 pub(crate) mod disk_space;
-pub mod gauges;
-pub mod moves;
+pub(crate) mod gauges;
+pub(crate) mod moves;
 pub(crate) mod ticks;
 pub(crate) mod unready_leader;

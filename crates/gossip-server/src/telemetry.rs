@@ -5,13 +5,13 @@ use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use gossip_common::logs;
 use gossip_core::coordination::Invalid;
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::EnvFilter;
 
 use crate::config::{LogFormat, Settings};
-use crate::logs;
 
 /// Rejects a bare word that is neither a level nor a module. A typo such as `inof` would be read as a module name, and
 /// nothing would be logged.

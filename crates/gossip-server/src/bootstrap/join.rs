@@ -39,7 +39,7 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// A node's identity, and its initial member list, used until the log is read.
 #[derive(Clone, Debug)]
-pub struct Bootstrap {
+pub(crate) struct Bootstrap {
     pub identity: Identity,
     pub members: Vec<Member>,
     /// `None` if the node joined an existing cluster.
@@ -59,7 +59,7 @@ impl Bootstrap {
 ///
 /// # Errors
 /// The folder is unusable or belongs to another node, or the cluster rejects this node.
-pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
+pub(crate) async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
     let found = look(os::folder(&settings.data))?;
     let Some(members) = &settings.cluster.founders else { return join(settings, found).await };
     let joins = !settings.cluster.seeds.is_empty();
@@ -182,7 +182,7 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
 }
 
 /// The identity that this node presents to peers.
-pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
+pub(crate) fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
     Local {
         cluster: identity.cluster.clone(),
         id: identity.id,
@@ -245,7 +245,7 @@ fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
 ///
 /// # Errors
 /// Another founding member has recorded a different data folder for this node.
-pub async fn contact_founders(
+pub(crate) async fn contact_founders(
     local: &Local,
     addresses: &Addresses,
     identity_file: &IdentityFile,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use gossip_common::memory::Reserved;
 use gossip_core::consensus::{
     Change, ComparedState, Consistency, Decided, DigestInput, Member, Members, NodeId, Refusal, Status, Token,
 };
@@ -21,7 +22,6 @@ use super::lane::Lane;
 use super::turns::Turns;
 use super::watchers::{Subscription, Watchers};
 use crate::backup::Draft;
-use crate::memory::Reserved;
 use crate::store::thread::Report;
 use crate::store::{Snapshots, StoreError};
 

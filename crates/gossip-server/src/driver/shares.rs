@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use gossip_common::memory::{MemoryBudget, Reserved};
+
 use super::lane::Lane;
-use crate::memory::{MemoryBudget, Reserved};
 
 /// Counting takes time for each lane, so the total is recounted only once in `lanes / LANES_PER_REQUEST` requests.
 const LANES_PER_REQUEST: usize = 16;

@@ -38,7 +38,7 @@ pub fn check_node_name(field: &str, name: &str) -> Result<(), Invalid> {
 ///
 /// # Errors
 /// The message shows the expected format.
-pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let text = text.trim();
     let port = text.rsplit_once(':').filter(|(host, _)| format!("{host}:0").parse::<SocketAddr>().is_ok());
     text.parse().map_err(|_| match (bare_ipv6(text), port) {

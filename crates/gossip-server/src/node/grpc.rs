@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use gossip_common::memory::{MemoryBudget, SMALL};
 use gossip_proto::FILE_DESCRIPTOR_SET;
 use gossip_proto::pipeline::LARGEST_CALL;
 use gossip_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -27,7 +28,6 @@ use tower::util::{MapRequestLayer, MapResponseLayer};
 
 use crate::auth::Auth;
 use crate::config::Settings;
-use crate::memory::{MemoryBudget, SMALL};
 use crate::network::accept;
 use crate::server::{
     Cluster, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, Pools, Quotas, RequestMemory, Runs, ServiceState, Shards,

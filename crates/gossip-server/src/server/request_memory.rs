@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use gossip_common::memory::{MemoryBudget, Reserved, SMALL};
 use gossip_core::consensus::Refusal;
 use gossip_proto::errors::ErrorDetail;
 use http_body::{Frame, SizeHint};
@@ -19,7 +20,6 @@ use tonic::codegen::http::{Extensions, Request, Uri};
 use super::error::refused;
 use crate::auth::AuthContext;
 use crate::driver::{Lane, RETRY_AFTER, Shares};
-use crate::memory::{MemoryBudget, Reserved, SMALL};
 
 /// The largest request that any service accepts. The service itself rejects larger ones.
 pub const LARGEST_REQUEST: usize = 8 << 20;

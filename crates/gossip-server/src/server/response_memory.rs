@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use gossip_common::memory::{Reserved, SMALL};
 use http_body::{Frame, SizeHint};
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
-
-use crate::memory::{Reserved, SMALL};
 
 /// Memory reserved until the response is sent.
 #[derive(Clone, Debug)]
@@ -76,12 +75,12 @@ impl http_body::Body for CountedBody {
 mod tests {
     use std::future::poll_fn;
 
+    use gossip_common::memory::MemoryBudget;
     use gossip_proto::v1;
 
     use http_body::Body as _;
 
     use super::*;
-    use crate::memory::MemoryBudget;
 
     #[tokio::test]
     async fn a_response_is_charged_until_its_last_byte_is_dropped() {

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use gossip_common::memory::SMALL;
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
 use tokio::sync::SetOnce;
@@ -22,7 +23,6 @@ use tower::{Service, service_fn};
 
 use super::AuthMiddleware;
 use crate::auth::authenticate;
-use crate::memory::SMALL;
 use crate::network::accept::ConnectionInfo;
 use crate::store::Identity;
 

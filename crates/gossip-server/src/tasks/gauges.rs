@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use gossip_common::memory::MemoryBudget;
 use gossip_core::coordination::Stamp;
 use metrics::gauge;
 
 use crate::driver::{Handle, StatusPage};
-use crate::memory::MemoryBudget;
 use crate::status::PoolTotals;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Updates the gauges until the node stops. `arriving` is the budget of requests that are being received.
-pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn() -> u64) {
+pub(crate) async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn() -> u64) {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -15,7 +15,7 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The addresses from the flags that may differ from the ones in the log.
 /// `moved` indicates whether `--peers` has changed.
-pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addresses {
+pub(crate) fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addresses {
     let own = (settings.advertised || moved).then_some(&settings.address[..]);
     Addresses::new(&settings.detours, own, if moved { founders } else { &[] })
 }
@@ -24,7 +24,7 @@ pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addre
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps the recorded addresses up to date until the node stops.
-pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Addresses) {
+pub(crate) async fn keep(settings: Settings, core: Handle, local: Local, addresses: Addresses) {
     let mut ticker = tokio::time::interval(POLL_INTERVAL);
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last_leader = Instant::now();
