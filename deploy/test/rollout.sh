@@ -1,9 +1,6 @@
 # shellcheck shell=bash
 # Installs and upgrades the chart on a real API server. The pods, hooks included, run as local processes.
 
-# The last commit whose chart used rolling updates.
-readonly rolling_chart_commit=d4340a9
-
 # start_cluster NAME
 start_cluster() {
     use_programs
@@ -132,32 +129,6 @@ check_rollout() {
     sleep 3
     deleted
     helm uninstall gossip
-    test "$(backup_claim)" = "$claim"
-}
-
-check_earlier_chart() {
-    local claim
-    start_cluster earlier-chart
-    git archive "$rolling_chart_commit" "$chart" | tar --extract --directory "$scratch/earlier-chart"
-    helm install gossip "$scratch/earlier-chart/$chart" --set image.tag=first,backup.keep=3
-    eventually has_ready_nodes 3
-    ctl run create before
-    claim=$(backup_claim)
-
-    touch "$pods/down/gossip-0"
-    eventually has_ready_nodes 2
-    expect 1 'patch statefulset gossip' change --set rollout.enabled=false
-    stalls --set image.tag=missing
-    expect 1 'UPGRADE FAILED' change --timeout 20s --set image.tag=second
-    has_tags second first first
-    deleted 0
-
-    rm "$pods/down/gossip-0"
-    change --set image.tag=second --wait
-    has_tags second second second
-    deleted 2 1
-    expect 0 before ctl run list
-    expect 0 'head -n -3' kubectl get cronjob gossip-backup --output json
     test "$(backup_claim)" = "$claim"
 }
 

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Replaces the outdated pods of a StatefulSet one at a time, and exits when all pods are updated and available.
-# With the argument on-delete, it only changes the update strategy to OnDelete.
 # Environment: NAMESPACE, STATEFUL_SET, REPLICAS, VALUES_HASH, and CREDENTIALS, a folder with ca.crt and token.
-# It uses only bash, coreutils and openssl, so that it also runs in the images of earlier releases.
+# It uses only bash, coreutils and openssl, because it runs in the nodes' image.
 set -uo pipefail
 
 set_path=/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$STATEFUL_SET
@@ -16,13 +15,12 @@ say() {
 
 # api METHOD PATH [BODY]: sets `response` to the body of the response. Fails unless its status is 2xx.
 api() {
-    local body=${3-} type=application/json verify=-verify_hostname output
-    [[ $1 != PATCH ]] || type=application/merge-patch+json
+    local body=${3-} verify=-verify_hostname output
     [[ ! $KUBERNETES_SERVICE_HOST =~ ^[0-9.]+$|: ]] || verify=-verify_ip
     # With HTTP/1.0 the response is not chunked.
     output=$(
-        printf '%s %s HTTP/1.0\r\nHost: kubernetes\r\nAuthorization: Bearer %s\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s' \
-            "$1" "$2" "$(<"$CREDENTIALS/token")" "$type" "${#body}" "$body" |
+        printf '%s %s HTTP/1.0\r\nHost: kubernetes\r\nAuthorization: Bearer %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
+            "$1" "$2" "$(<"$CREDENTIALS/token")" "${#body}" "$body" |
             timeout 15 openssl s_client -quiet -verify_quiet -verify_return_error -CAfile "$CREDENTIALS/ca.crt" \
                 "$verify" "$KUBERNETES_SERVICE_HOST" -connect "[$KUBERNETES_SERVICE_HOST]:$KUBERNETES_SERVICE_PORT"
     )
@@ -112,12 +110,6 @@ step() {
     say "waiting: $reason"
     return 1
 }
-
-if [[ ${1-} == on-delete ]]; then
-    # The new role may need a moment to take effect.
-    until api PATCH "$set_path" '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'; do sleep 2; done
-    exit 0
-fi
 
 names=()
 for ((index = REPLICAS - 1; index >= 0; index--)); do names+=("$STATEFUL_SET-$index"); done

@@ -109,10 +109,10 @@ resources:
   limits: { cpu: 500m, memory: 128Mi }
 {{- end }}
 
-{{/* A service account with a role. Takes root, name, rules and annotations. */}}
+{{/* A service account with a role. Takes root, name and rules. */}}
 {{- define "gossip.account" -}}
 {{- $labels := include "gossip.labels" .root | fromYaml }}
-{{- $metadata := dict "name" .name "labels" $labels "annotations" (.annotations | default dict) | toJson -}}
+{{- $metadata := dict "name" .name "labels" $labels | toJson -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{ $metadata }}
@@ -129,7 +129,7 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .name }} }
 subjects: [{ kind: ServiceAccount, name: {{ .name }}, namespace: {{ .root.Release.Namespace | quote }} }]
 {{- end }}
 
-{{/* A hook that runs files/rollout.sh. Takes root, name (also of its service account), hook and args. */}}
+{{/* A hook that runs files/rollout.sh. Takes root and name (also of its service account). */}}
 {{- define "gossip.rolloutJob" -}}
 {{- $root := .root -}}
 apiVersion: batch/v1
@@ -138,7 +138,7 @@ metadata:
   name: {{ .name }}
   labels: {{- include "gossip.labels" $root | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ .hook }}
+    helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-weight: "1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
@@ -154,7 +154,7 @@ spec:
         - name: rollout
           {{- include "gossip.container" $root | nindent 10 }}
           {{- include "gossip.smallResources" $root | nindent 10 }}
-          args: {{ concat (list "bash" "-c" ($root.Files.Get "files/rollout.sh" | replace "\r" "") "rollout") .args | toJson }}
+          args: {{ list "bash" "-c" ($root.Files.Get "files/rollout.sh" | replace "\r" "") "rollout" | toJson }}
           env:
             - { name: NAMESPACE, value: {{ $root.Release.Namespace | quote }} }
             - { name: STATEFUL_SET, value: {{ $root.Release.Name | quote }} }

@@ -34,7 +34,7 @@ spec:
   podManagementPolicy: Parallel
   minReadySeconds: 10
   # With Parallel, a rolling update stops a healthy node even while another is down. The Job in rollout.yaml replaces the pods.
-  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: {{- include "gossip.selector" . | nindent 6 }}
   template:
