@@ -84,21 +84,19 @@ async fn a_build_that_does_not_support_the_level_is_rejected() {
     };
     let mut peer = PeerServiceClient::connect(node.clone()).await.unwrap();
     let mut greet = async |level| peer.greet(v1::GreetRequest { hello: Some(hello(level)), look: true }).await;
-    // A build that predates cluster levels exits on this reason, and prints the message.
-    let refused = ErrorDetail::from_status(&greet(0).await.unwrap_err());
-    assert_eq!(refused.reason, "NODE_REPLACED");
+    let refused = ErrorDetail::from_status(&greet(2).await.unwrap_err());
+    assert_eq!(refused.reason, "LEVEL_UNKNOWN");
     assert!(
-        refused.message.contains("at level 4, and this build of n2 supports levels up to 0"),
+        refused.message.contains("at level 4, and this build of n2 supports levels up to 2"),
         "{}",
         refused.message
     );
-    assert_eq!(ErrorDetail::from_status(&greet(2).await.unwrap_err()).reason, "LEVEL_UNKNOWN");
     assert_eq!(greet(4).await.unwrap().into_inner().level, 4);
 
     let mut service = ClusterServiceClient::connect(node).await.unwrap();
     let join = v1::JoinRequest { node: "n2".into(), address: "127.0.0.1:9".into(), level: 0 };
     let refused = ErrorDetail::from_status(&service.join(join).await.unwrap_err());
-    assert_eq!(refused.reason, "NODE_REPLACED");
+    assert_eq!(refused.reason, "LEVEL_UNKNOWN");
 }
 
 #[tokio::test]

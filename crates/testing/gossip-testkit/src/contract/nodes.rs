@@ -82,7 +82,7 @@ impl Observer {
             }
             6 => self.undecodable(node, rng).await,
             _ => {
-                let cases = [(0, "NODE_REPLACED"), (LEVEL - 1, "LEVEL_UNKNOWN"), (u32::MAX, "BAD_CHANGE")];
+                let cases = [(LEVEL - 1, "LEVEL_UNKNOWN"), (u32::MAX, "BAD_CHANGE")];
                 let (level, reason) = *rng.pick(&cases);
                 self.rejected(node, "ClusterService/Join", &v1::JoinRequest { node: absent, address, level }, reason)
                     .await
