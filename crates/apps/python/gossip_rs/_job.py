@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Literal
 
 from . import _identity, _items, _plain, _program, _records
-from ._errors import Error, Incomplete, once, print_warning
+from ._errors import Error, Incomplete, print_warning
 from ._processes import Pool
 from ._serve import Handler
 
@@ -89,22 +89,13 @@ class Job:
             self, function, setup, batch is not None, flags, processes, start, reseed, version
         )
 
-    def results(self, *, partial: bool = False, string_keys: bool | None = None) -> list[Any]:
+    def results(self, *, partial: bool = False, string_keys: bool = False) -> list[Any]:
         """The return value for each item, in input order. An array becomes a list, and a skipped item has None.
 
-        Raises `Incomplete` if any other result is missing. With `partial`, such an item has None too. `string_keys`
-        says whether the keys of dictionaries become strings, as in JSON; if it is unset, they do not, with a warning.
+        Raises `Incomplete` if any other result is missing. With `partial`, such an item has None too. With
+        `string_keys`, the keys of dictionaries become strings, as in JSON.
         """
-        warn = once(print_warning)
-
-        def convert_keys(value: dict[Any, Any]) -> dict[Any, Any]:
-            if string_keys is None and any(not isinstance(key, (str, tuple)) for key in value):
-                warn(
-                    "a result has keys that are not strings. Give results() string_keys=False to keep them, or "
-                    "string_keys=True to convert them"
-                )
-            return _plain.with_string_keys(value) if string_keys else value
-
+        convert_keys: _records.ConvertKeys = _plain.with_string_keys if string_keys else dict
         with self._open_results(partial) as (total, stream):
             values: list[Any] = [None] * total
             for position, batch in _batches(stream, arrays=False, convert_keys=convert_keys):
