@@ -18,7 +18,7 @@ _DECLARED = "version"
 
 
 class Label(NamedTuple):
-    """Identifies a function. Version 0.4 compares whole commands, so the last two fields are stored as a note."""
+    """Identifies a function. Workers compare the first two fields, and the other two are stored as a note."""
 
     name: str
     checksum: str

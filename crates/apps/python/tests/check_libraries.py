@@ -105,3 +105,19 @@ def test_a_table_or_a_series_never_loses_its_labels() -> None:
         job.reset()
         job.worker(batch=2)(lambda _, value=accepted: value).run()
         assert job.results() == [1, 2]
+
+
+def test_a_series_for_a_batch_is_read_by_position_with_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
+    column = pandas.Series([0, 2, 4, 6], index=range(100, 104))
+    job = gossip_rs.Job.create("job", items=range(4), results="out")
+    job.worker(batch=2)(lambda batch: column.iloc[batch]).run()
+    assert job.results() == [0, 2, 4, 6]
+    assert "read by position" in capfd.readouterr().err
+
+
+def test_a_filtered_series_loses_its_row_numbers_with_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
+    column = pandas.Series(range(3))
+    job = gossip_rs.Job.create("job", items=range(3), results="out")
+    job.worker()(lambda item: column[column >= item]).run()
+    assert job.results() == [[0, 1, 2], [1, 2], [2]]
+    assert "without its row numbers" in capfd.readouterr().err

@@ -3,7 +3,6 @@
 import csv
 import ctypes
 import gzip
-import json
 import os
 import runpy
 import signal
@@ -227,11 +226,6 @@ def test_the_label_of_another_release_or_python_is_understood(capfd: pytest.Capt
     assert "version of Python differs" in run_after("identity-00000000", "--label-note=python3.0/00000000")
     with pytest.raises(gossip_rs.Error, match="different function"):
         run_after("identity-00000000")
-
-    # Version 0.4.0 raises unless the stored command equals its own label.
-    gossip_rs.Job.create("new", items=range(1)).worker()(identity).run()
-    progress = subprocess.check_output(["gossipctl", "--json", "run", "progress", "new"])
-    assert json.loads(progress)["command"] == "identity-b43bc4a3"
 
 
 def test_an_edited_helper_changes_the_function_and_a_comment_does_not() -> None:

@@ -5,17 +5,20 @@ import copy
 import ctypes
 import functools
 import gzip
+import logging.handlers
+import multiprocessing
 import os
 import random
 import signal
 import socket
+import sqlite3
 import subprocess
 import tarfile
 import tempfile
 import threading
 import time
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -28,15 +31,20 @@ from conftest import Method
 import gossip_rs
 
 
+def meet_other_process(item: int) -> None:
+    """Waits until items 0 and 1 both run, which needs two processes."""
+    Path(f"arrived-{item}").touch()
+    while not Path(f"arrived-{1 - item}").exists():
+        time.sleep(0.01)
+
+
 def in_two_processes(function: Callable[[], Any], method: Method = "fork", **options: Any) -> list[Any]:
     """Calls the function once in each of two processes."""
     job = gossip_rs.Job.create("job", items=range(2), results="out")
 
     @job.worker(processes=2, start=method, stall=60, **options)
     def meet(item: int) -> Any:
-        Path(f"arrived-{item}").touch()
-        while not Path(f"arrived-{1 - item}").exists():
-            time.sleep(0.01)
+        meet_other_process(item)
         return function()
 
     meet.run()
@@ -83,6 +91,22 @@ def test_new_seeds_warn_only_if_they_are_used(use: Callable[[Any], Any], capfd: 
     assert ("got a new seed" in capfd.readouterr().err) == (use is copy.deepcopy)
 
 
+def test_a_generator_that_is_seeded_from_the_item_repeats_its_numbers(capfd: pytest.CaptureFixture[str]) -> None:
+    def draw(item: int) -> float:
+        return random.Random(item).random()
+
+    job = gossip_rs.Job.create("job", items=range(4), results="out")
+    job.worker(processes=2)(draw).run()
+    assert job.results() == [draw(item) for item in range(4)]
+    assert "warning" not in capfd.readouterr().err
+
+
+def test_generators_in_a_collection_of_over_1000_keep_their_seeds() -> None:
+    generators = [random.Random(seed) for seed in range(1001)]
+    numbers = in_two_processes(lambda: generators[0].random(), reseed=True)
+    assert numbers == [generators[0].random()] * 2
+
+
 def test_an_inherited_archive_is_refused_and_stays_intact() -> None:
     with zipfile.ZipFile("all.zip", "w") as archive:
         archive.writestr("before", "text")
@@ -101,6 +125,92 @@ def test_an_inherited_connection_is_refused_only_if_it_is_used() -> None:
         assert in_two_processes(lambda: 1) == [1, 1]
 
 
+def test_setup_may_replace_the_connection_of_the_script() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
+
+        def connect() -> None:
+            nonlocal client
+            client = socket.create_connection(server.getsockname())
+
+        @gossip_rs.Job.create("job", items=range(2)).worker(processes=2, setup=connect, stall=60)
+        def send(_: None, item: int) -> None:
+            meet_other_process(item)
+            client.sendall(b"fork")
+
+        send.run()
+        client.sendall(b"main")
+        assert [server.accept()[0].recv(4) for _ in range(3)] == [b"main", b"fork", b"fork"]
+
+
+def test_a_fork_may_reconnect_when_its_inherited_connection_fails() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
+
+        def send_like_a_connection_pool() -> None:
+            client.sendall(b"lost")
+            assert client.recv(1) == b""
+            client.close()
+            with socket.create_connection(server.getsockname()) as replacement:
+                replacement.sendall(b"fork")
+
+        in_two_processes(send_like_a_connection_pool)
+        client.sendall(b"main")
+        assert [server.accept()[0].recv(4) for _ in range(3)] == [b"main", b"fork", b"fork"]
+
+
+def test_setup_may_open_the_database_file_of_the_script() -> None:
+    connect = functools.partial(sqlite3.connect, "data.db", timeout=60, isolation_level=None)
+    own = connect()
+    own.execute("CREATE TABLE items(item)")
+
+    @gossip_rs.Job.create("job", items=range(2)).worker(processes=2, setup=connect, stall=60)
+    def insert(database: sqlite3.Connection, item: int) -> None:
+        meet_other_process(item)
+        database.execute("INSERT INTO items VALUES(?)", [item])
+
+    insert.run()
+    assert sorted(own.execute("SELECT * FROM items")) == [(0,), (1,)]
+    own.close()
+
+
+@pytest.fixture
+def logger() -> Iterator[logging.Logger]:
+    """Its handlers are closed after the test."""
+    logger = logging.getLogger("program")
+    yield logger
+    while logger.handlers:
+        logger.handlers.pop().close()
+
+
+@pytest.mark.parametrize(
+    "make_handler",
+    [
+        lambda address: logging.handlers.SocketHandler(*address),
+        lambda address: logging.handlers.SysLogHandler(address, socktype=socket.SOCK_STREAM),
+    ],
+    ids=["socket", "syslog"],
+)
+def test_forks_share_the_connection_of_a_log(make_handler: Any, logger: logging.Logger) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        handler = make_handler(server.getsockname())
+        logger.addHandler(handler)
+        logger.warning("from the script")
+        in_two_processes(lambda: logger.warning("from a fork"))
+        handler.close()
+        received = server.accept()[0].makefile("rb").read()
+    assert received.count(b"from a fork") == 2
+
+
+def test_a_log_that_two_processes_overwrite_only_warns(
+    logger: logging.Logger, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def log() -> None:
+        logger.addHandler(logging.FileHandler("log", mode="w"))
+        logger.warning("from a fork")
+
+    in_two_processes(log)
+    assert "overwritten lines of the log" in capfd.readouterr().err
+
+
 def test_a_fork_that_waits_for_a_thread_of_its_parent_is_reported() -> None:
     job = gossip_rs.Job.create("job", items=range(1))
     with ThreadPoolExecutor(1) as pool:
@@ -110,6 +220,19 @@ def test_a_fork_that_waits_for_a_thread_of_its_parent_is_reported() -> None:
         assert job.failed() == []
         # A long wait for a thread of its own is no deadlock.
         job.worker(setup=ThreadPoolExecutor)(lambda own, _: own.submit(time.sleep, 4.5)).run()
+
+
+def test_a_long_wait_for_another_fork_is_no_deadlock() -> None:
+    lock = multiprocessing.Lock()
+
+    def hold_the_lock() -> bool:
+        with lock:
+            is_first = not Path("held").exists()
+            Path("held").touch()
+            time.sleep(4.5 if is_first else 0)
+        return is_first
+
+    assert sorted(in_two_processes(hold_the_lock)) == [False, True]
 
 
 def test_spawn_names_an_object_that_it_cannot_send() -> None:

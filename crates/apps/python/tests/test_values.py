@@ -72,6 +72,20 @@ def test_keys_masks_and_groups_are_kept() -> None:
     assert job.results() == [*same, [1, None], [["a", ["a", "a"]], ["b", ["b"]]]]
 
 
+def test_the_keys_of_a_result_become_strings_only_on_request(capfd: pytest.CaptureFixture[str]) -> None:
+    job = stored([{200: 2, 500: 1}])
+    assert job.results() == [{200: 2, 500: 1}]
+    assert job.results(string_keys=True) == [{"200": 2, "500": 1}]
+    assert "warning" not in capfd.readouterr().err
+
+
+def test_the_keys_of_an_item_become_strings_with_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
+    job = gossip_rs.Job.create("job", items=[{"weights": {0: 1, 1: 5}}], results="out")
+    job.worker()(lambda item: item["weights"]["1"]).run()
+    assert job.results() == [5]
+    assert "gets them as strings" in capfd.readouterr().err
+
+
 @pytest.mark.parametrize(
     ("value", "cause"),
     [
@@ -131,6 +145,18 @@ def test_lazy_values_do_their_work_even_if_they_are_discarded() -> None:
     }
     gossip_rs.Job.create("job", items=list(forms)).worker(setup=ThreadPool)(lambda pool, name: forms[name](pool)).run()
     assert sorted(os.listdir()) == sorted(forms)
+
+
+def test_a_used_up_resource_counts_as_finished_with_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
+    class Response:
+        def __iter__(self) -> Iterator[bytes]:
+            raise RuntimeError("the content was already read")
+
+        def close(self) -> None:
+            pass
+
+    gossip_rs.Job.create("job", items=range(1)).worker(tries=1)(lambda _: Response()).run()
+    assert "counts as finished" in capfd.readouterr().err
 
 
 def test_setup_and_all_items_share_an_event_loop(method: Method) -> None:
