@@ -111,7 +111,8 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     }
 }
 
-/// The most recently removed node with this name. On older builds, its address is available only through gossip.
+/// The most recently removed node with this name. If a snapshot has replaced the log entry of its removal,
+/// only gossip knows its address.
 fn former_member<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Member, Error> {
     let former = view.removed.iter().chain(&view.others).filter(|member| member.node == name);
     let last = former.max_by_key(|member| (member.node_id, &member.address));

@@ -23,7 +23,7 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     let status_of = |voter: &Member| {
         statuses.iter().find(|status| status.node_id == voter.node_id && Some(&status.cluster_id) == cluster)
     };
-    // An older node is ready even if the leader cannot hear it. The leader's gossip notices that.
+    // A node that is stopping may still report that it is ready. The leader's gossip knows that it has left.
     let is_alive = |voter: &Member| !matches!(voter.health(), Health::Dead | Health::Left);
     let has_space = |voter: &Member| voter.facts.get(DISK_LOW).is_none_or(|is_low| is_low != "true");
 
@@ -65,10 +65,10 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     }
 }
 
-/// Builds up to 0.6.0 do not report their connections. They count as connected, so that an upgrade can proceed.
+/// A node that has not reported its connections yet reaches no other.
 fn reaches(from: &Member, to: &Member) -> bool {
     let id = to.node_id.to_string();
-    from.node_id == to.node_id || from.facts.get(CONNECTED).is_none_or(|ids| ids.split(',').any(|other| other == id))
+    from.node_id == to.node_id || from.facts.get(CONNECTED).is_some_and(|ids| ids.split(',').any(|other| other == id))
 }
 
 /// Whether `needed` of these nodes can elect a leader after any one has stopped.
@@ -122,16 +122,14 @@ mod tests {
         verdict_without_links(letters, &[])
     }
 
-    /// Only the nodes at the start of a missing link report their connections.
     fn verdict_without_links(letters: &str, missing: &[(u64, u64)]) -> Value {
         let mut view = ClusterView::default();
         let mut nodes = Vec::new();
         for (node_id, letter) in (1..).zip(letters.chars()) {
-            let mut facts = HashMap::from([(DISK_LOW.into(), letter.is_uppercase().to_string())]);
-            if missing.iter().any(|(from, _)| *from == node_id) {
-                let reached = (1..=9).filter(|to| !missing.contains(&(node_id, *to)));
-                facts.insert(CONNECTED.into(), reached.map(|to| to.to_string()).collect::<Vec<_>>().join(","));
-            }
+            let reached = (1..=9).filter(|to| !missing.contains(&(node_id, *to)));
+            let connected = reached.map(|to| to.to_string()).collect::<Vec<_>>().join(",");
+            let facts =
+                HashMap::from([(DISK_LOW.into(), letter.is_uppercase().to_string()), (CONNECTED.into(), connected)]);
             let letter = letter.to_ascii_lowercase();
             let health = if letter == 'g' { Health::Dead } else { Health::Alive };
             view.members.push(Member {
@@ -178,6 +176,12 @@ mod tests {
         assert_eq!(verdict_without_links("rrrra", &[(3, 2)]), Value::Null);
         // Without the leader, node 2 reaches a majority, but the others may have longer logs.
         assert_eq!(verdict_without_links("rrrrr", &[(3, 4), (3, 5), (4, 5)]), json!(false));
+    }
+
+    #[test]
+    fn a_node_without_a_list_of_connections_reaches_no_other() {
+        let [from, to] = [1, 2].map(|node_id| Member { node_id, ..Member::default() });
+        assert!(!reaches(&from, &to));
     }
 
     #[test]
