@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::stored::{self, Stored};
 use super::{Expected, Source, file, merged};
 
-/// The positions of such a record. They are beyond the job's items, so version 0.3 ignores it.
+/// The positions of such a record. They are beyond the items of any job.
 pub(super) const ITEMS: Range<u64> = u64::MAX - 1..u64::MAX;
 
 #[derive(Debug, Serialize, Deserialize)]

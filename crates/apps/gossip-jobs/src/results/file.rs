@@ -59,7 +59,7 @@ pub(super) fn may_be_folder_of(path: &Path, run: &str) -> bool {
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) items: Range<u64>,
-    pub(crate) fence: Option<u64>,
+    pub(crate) fence: u64,
 }
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl ResultWriter {
 
     pub(super) fn describe(&self, description: &Description) -> Result<(), Failure> {
         let bytes = serde_json::to_vec(description).expect("a description is always serializable");
-        let origin = Origin { items: description::ITEMS, fence: Some(0) };
+        let origin = Origin { items: description::ITEMS, fence: 0 };
         let written = self.append(&origin, bytes.len() as u64, |write| write(&bytes)).and_then(|()| self.sync());
         written.map_err(|error| Failure::Internal(format!("cannot store results in {error}")))
     }
@@ -103,14 +103,13 @@ impl ResultWriter {
         length: u64,
         copy: impl FnOnce(&mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let fence = origin.fence.ok_or_else(|| io::Error::other("--results needs nodes of version 0.2 or newer"))?;
         let mut is_torn = self.is_torn.lock().unwrap_or_else(PoisonError::into_inner);
         if std::mem::replace(&mut *is_torn, true) {
             return Err(self.with_path(io::Error::other("an earlier write has failed")));
         }
         let write = || {
             let mut out = BufWriter::new(&self.file);
-            let numbers = [origin.items.start, origin.items.end, fence, length].map(u64::to_le_bytes);
+            let numbers = [origin.items.start, origin.items.end, origin.fence, length].map(u64::to_le_bytes);
             out.write_all(numbers.as_flattened())?;
             out.write_all(&checksum(numbers.as_flattened()))?;
             let mut crc = Crc::new();
@@ -279,7 +278,7 @@ mod tests {
         for item in 0..12 {
             let output = vec![item as u8; random.usize(..60)];
             let start = writer.file.metadata().unwrap().len() as usize;
-            let origin = Origin { items: item..item + 1, fence: Some(7) };
+            let origin = Origin { items: item..item + 1, fence: 7 };
             writer.append(&origin, output.len() as u64, |write| write(&output)).unwrap();
             written.push((start..writer.file.metadata().unwrap().len() as usize, (item, output)));
         }

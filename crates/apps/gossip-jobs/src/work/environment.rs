@@ -30,28 +30,28 @@ pub(super) fn of_slot(slot: u16) -> (String, Option<OsString>) {
     (SLOT.into(), Some(slot.to_string().into()))
 }
 
-pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {
+pub(super) fn of_lease(guard: &LeaseGuard, fence: u64) -> Variables {
     let lease = guard.lease();
     let variables = [
-        ("GOSSIP_RUN", Some(guard.run().to_string())),
-        ("GOSSIP_SHARD", Some(lease.shard.clone())),
-        ("GOSSIP_WORKER", Some(lease.worker.clone())),
-        ("GOSSIP_FENCE", fence.map(|fence| fence.to_string())),
+        ("GOSSIP_RUN", guard.run().to_string()),
+        ("GOSSIP_SHARD", lease.shard.clone()),
+        ("GOSSIP_WORKER", lease.worker.clone()),
+        ("GOSSIP_FENCE", fence.to_string()),
     ];
-    variables.into_iter().map(|(name, value)| (name.to_string(), value.map(OsString::from))).collect()
+    variables.into_iter().map(|(name, value)| (name.to_string(), Some(value.into()))).collect()
 }
 
 /// `cursor` is empty if the command must start at the beginning of the range.
 pub(super) fn of_shard(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
     let range = guard.range();
-    let mut variables = of_lease(guard, Some(guard.fence()));
+    let mut variables = of_lease(guard, guard.fence());
     variables.extend([of_bound(START, &range.start), of_bound(END, &range.end), of_cursor(cursor)].concat());
     variables
 }
 
 /// The variables for an item of a pool. `cursor` is empty if none was saved.
 pub(super) fn of_item(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
-    [of_lease(guard, Some(guard.fence())), of_cursor(cursor)].concat()
+    [of_lease(guard, guard.fence()), of_cursor(cursor)].concat()
 }
 
 fn of_bound(name: &str, key: &[u8]) -> Variables {

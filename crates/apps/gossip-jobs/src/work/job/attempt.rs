@@ -170,7 +170,8 @@ impl BatchRun<'_, '_> {
             return Ok(Attempt::Interrupted);
         }
 
-        let task = match self.task(part) {
+        let fence = self.lease.fence()?;
+        let task = match self.task(part, fence) {
             Ok(task) => task,
             Err(message) => return Ok(Attempt::Failed(Cause::NotStarted(message), Vec::new())),
         };
@@ -201,7 +202,7 @@ impl BatchRun<'_, '_> {
         };
 
         let has_succeeded = matches!(attempt, Attempt::Succeeded);
-        let origin = Origin { items: part.clone(), fence: self.lease.fence };
+        let origin = Origin { items: part.clone(), fence };
         if let Err(error) = cx.output.write(stdout, stderr, has_succeeded.then_some(origin)).await {
             self.lease.stop_at(part.start).await?;
             return Err(output_failed(error));
@@ -231,8 +232,8 @@ impl BatchRun<'_, '_> {
         Ok(allowed.is_some())
     }
 
-    fn task(&self, part: &Range<u64>) -> Result<Task, String> {
-        let ShardLease { guard, fence, .. } = *self.lease;
+    fn task(&self, part: &Range<u64>, fence: u64) -> Result<Task, String> {
+        let guard = self.lease.guard;
         let Some(template) = &self.cx.template else {
             let id = self.cx.health.started() + 1;
             return Ok(Task::Ask { id, line: persistent::request(id, self.items, part, guard, fence) });

@@ -78,8 +78,7 @@ pub(super) struct ShardLease<'a> {
     is_exact: bool,
     /// The fencing token for commands: the cluster's fence offset plus the log index of this lease's first checkpoint.
     /// A shard's own fence restarts after a split, but this index is higher for every later holder of an item.
-    /// `None` if the node does not report indexes.
-    pub(super) fence: Option<u64>,
+    fence: Option<u64>,
 }
 
 impl<'a> ShardLease<'a> {
@@ -110,6 +109,12 @@ impl<'a> ShardLease<'a> {
             saved: None,
             fence: None,
         }
+    }
+
+    /// Known after the first [`Self::save_running`], which precedes every command.
+    pub(super) fn fence(&self) -> Result<u64, Abort> {
+        let missing = || Failure::Internal("the response to a checkpoint has no log index".into());
+        self.fence.ok_or_else(|| Abort::Fatal(missing()))
     }
 
     /// The stored history of the item at `position`.

@@ -24,7 +24,7 @@ pub(super) const MAX_ANSWER: usize = 256 << 20;
 struct Request<'a> {
     id: u64,
     shard: &'a str,
-    fence: Option<u64>,
+    fence: u64,
     /// `None` for an item that is not UTF-8.
     items: Vec<Option<&'a str>>,
     /// The bytes of all items, if any of them is not UTF-8.
@@ -105,13 +105,7 @@ pub(super) fn invocation(worker: &Worker, slot: u16) -> Invocation {
 }
 
 /// The line that asks for the items at `positions`.
-pub(super) fn request(
-    id: u64,
-    items: &Items,
-    positions: &Range<u64>,
-    guard: &LeaseGuard,
-    fence: Option<u64>,
-) -> String {
+pub(super) fn request(id: u64, items: &Items, positions: &Range<u64>, guard: &LeaseGuard, fence: u64) -> String {
     let values: Vec<_> = positions.clone().map(|position| items.value(position)).collect();
     let texts: Vec<_> = values.iter().map(|value| value.to_str()).collect();
     let sequence: Option<Sequence> = if let Items::Sequence(sequence) = items { Some(*sequence) } else { None };
