@@ -60,13 +60,14 @@ struct Usage {
 
 impl Usage {
     fn of(process: &Process) -> Usage {
-        let threads = fs::read_dir(format!("/proc/{}/task", process.pid)).into_iter().flatten().flatten();
-        let of_threads = threads.filter_map(|thread| fs::read_to_string(thread.path().join("io")).ok());
-        let of_process = fs::read_to_string(format!("/proc/{}/io", process.pid)).unwrap_or_default();
+        let entry = procfs::process::Process::new(process.pid.as_raw());
+        let threads = entry.iter().flat_map(|entry| entry.tasks()).flatten().flatten();
+        let of_threads = threads.filter_map(|thread| thread.io().ok());
+        let of_process = entry.iter().find_map(|entry| entry.io().ok());
         Usage {
             ticks: process.ticks,
-            written: counter(&of_process, "wchar: "),
-            read: of_threads.map(|counters| counter(&counters, "rchar: ")).sum(),
+            written: of_process.map_or(0, |counters| counters.wchar),
+            read: of_threads.map(|counters| counters.rchar).sum(),
             waits_for_disk: process.waits_for_disk(),
         }
     }
@@ -79,10 +80,6 @@ impl Usage {
             || self.ticks >= earlier.ticks + WORKING_TICKS
             || (self.waits_for_disk && earlier.waits_for_disk)
     }
-}
-
-fn counter(counters: &str, label: &str) -> u64 {
-    counters.lines().find_map(|line| line.strip_prefix(label)?.parse().ok()).unwrap_or(0)
 }
 
 /// Whether the process's stdin is a pipe with data in it.

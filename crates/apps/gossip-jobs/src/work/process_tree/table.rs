@@ -2,16 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::ops::Range;
 use std::path::Path;
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-/// Positions in `/proc/PID/stat`, counted from the state: `utime` to `cstime`, and `sigignore`.
-const TIME_FIELDS: Range<usize> = 11..15;
-const IGNORED_SIGNALS_FIELD: usize = 30;
+use procfs::FromRead;
+use procfs::process::Stat;
 
 #[derive(Debug)]
 pub(in crate::work) struct Process {
@@ -31,22 +28,18 @@ pub(in crate::work) struct Process {
 
 impl Process {
     pub(in crate::work) fn read(pid: Pid) -> Option<Process> {
-        let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-        // `PID (NAME) STATE PARENT GROUP SESSION TERMINAL FOREGROUND …`, where the name may contain any byte.
-        let stat = String::from_utf8_lossy(&stat);
-        let (name, fields) = stat.split_once(" (")?.1.rsplit_once(") ")?;
-        let fields: Vec<_> = fields.splitn(IGNORED_SIGNALS_FIELD + 2, ' ').collect();
-        let number = |index: usize| fields.get(index)?.parse().ok();
+        // `procfs::process::Process` would also open the folder of each process in the table.
+        let stat = Stat::from_file(format!("/proc/{pid}/stat")).ok()?;
         Some(Process {
             pid,
-            name: name.into(),
-            state: fields.first()?.chars().next()?,
-            parent: Pid::from_raw(number(1)?),
-            group: number(2)?,
-            session: number(3)?,
-            foreground: number(5)?,
-            ticks: fields.get(TIME_FIELDS)?.iter().filter_map(|ticks| ticks.parse::<u64>().ok()).sum(),
-            ignored_signals: fields.get(IGNORED_SIGNALS_FIELD)?.parse().unwrap_or(0),
+            name: stat.comm,
+            state: stat.state,
+            parent: Pid::from_raw(stat.ppid),
+            group: stat.pgrp,
+            session: stat.session,
+            foreground: stat.tpgid,
+            ticks: (stat.utime + stat.stime).saturating_add_signed(stat.cutime + stat.cstime),
+            ignored_signals: stat.sigignore,
         })
     }
 
@@ -124,4 +117,31 @@ pub(in crate::work) fn descendants_except(excluded: &BTreeSet<Pid>) -> Vec<Proce
         found.extend(generation);
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_name_may_have_any_byte() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in [&b"a) Z 1 (b"[..], b"a\nb ", b"m\xfcller"] {
+            let program = folder.path().join(OsStr::from_bytes(name));
+            std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
+            let mut child = Command::new(program).stdin(Stdio::piped()).spawn().unwrap();
+            let pid = Pid::from_raw(child.id().cast_signed());
+
+            let expected = String::from_utf8_lossy(name);
+            let is_listed = |process: &Process| process.pid == pid && process.name == expected && process.is_alive();
+            gossip_programs::until("the child is listed", || children().iter().any(is_listed));
+
+            child.wait().unwrap();
+            assert!(Process::read(pid).is_none());
+        }
+    }
 }
