@@ -173,8 +173,8 @@ impl<'a> Image<'a> {
     }
 
     fn parse(&self, content: &[u8]) -> Option<Vec<Reference>> {
-        let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
-        if let Ok(images) = serde_json::from_slice::<Vec<Saved>>(content) {
+        let (text, _) = encoding_rs::UTF_8.decode_with_bom_removal(content);
+        if let Ok(images) = serde_json::from_str::<Vec<Saved>>(&text) {
             let named = images.into_iter().flat_map(|Saved { config, layers }| {
                 layers
                     .into_iter()
@@ -184,7 +184,7 @@ impl<'a> Image<'a> {
             });
             return Some(named.map(|(role, path)| self.reference(role, &path)).collect());
         }
-        let Manifest { manifests, config, layers, fs_layers, .. } = serde_json::from_slice(content).ok()?;
+        let Manifest { manifests, config, layers, fs_layers, .. } = serde_json::from_str(&text).ok()?;
         let manifests = manifests.into_iter().flatten().map(|descriptor| (Role::Manifest, descriptor));
         let layers = layers.into_iter().chain(fs_layers).flatten().map(|descriptor| (Role::Layer, descriptor));
         let named = manifests.chain(layers).chain(config.map(|descriptor| (Role::Config, descriptor)));

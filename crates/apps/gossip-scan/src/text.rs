@@ -183,11 +183,12 @@ pub fn readable(bytes: &[u8]) -> Cow<'_, str> {
 
 /// Decodes a small file. Encodings other than Unicode are rejected, because a wrong guess would change its meaning.
 pub fn whole(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
-    let encoding = Encoding::for_bom(bytes).map(|(encoding, _)| encoding).or_else(|| utf16_without_bom(bytes));
-    if let Some(encoding) = encoding.filter(|encoding| *encoding != UTF_8) {
-        return Ok(encoding.decode(bytes).0);
+    let unmarked = || (utf16_without_bom(bytes).unwrap_or(UTF_8), 0);
+    let (encoding, mark_length) = Encoding::for_bom(bytes).unwrap_or_else(unmarked);
+    let bytes = &bytes[mark_length..];
+    if encoding != UTF_8 {
+        return Ok(encoding.decode_without_bom_handling(bytes).0);
     }
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
         let line = memchr::memchr_iter(b'\n', &bytes[..error.valid_up_to()]).count() + 1;
         io::Error::new(io::ErrorKind::InvalidData, format!("line {line} is not valid UTF-8: save the file as UTF-8"))

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8, UTF_16LE};
 use gossip_common::format;
 
 use super::layout::Layout;
@@ -138,20 +139,21 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
 }
 
 pub(super) fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return Ok(bytes),
+    let Some((encoding, mark_length)) = Encoding::for_bom(&bytes).filter(|(encoding, _)| *encoding != UTF_8) else {
+        return Ok(bytes);
     };
-    let (pairs, rest) = bytes[2..].as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    let encoded = &bytes[mark_length..];
+    let text = encoding.decode_without_bom_handling_and_without_replacement(encoded);
+
+    let (pairs, _) = encoded.as_chunks();
+    let unit = if encoding == UTF_16LE { u16::from_le_bytes } else { u16::from_be_bytes };
     // A leading NUL means UTF-32.
     let is_utf32 = pairs.first() == Some(&[0, 0]);
     // A final 8-bit CRLF also reveals text that was appended in the middle of a line.
     let is_mixed = bytes.ends_with(b"\r\n") || has_8_bit_line(pairs, unit);
-    let is_utf16 = rest.is_empty() && !is_utf32 && !is_mixed;
-    let text = text.ok().filter(|_| is_utf16);
-    text.map(String::into_bytes).ok_or_else(|| "the file is not valid UTF-16; save it as UTF-8".into())
+    let text = text.filter(|_| !is_utf32 && !is_mixed);
+    text.map(|text| text.into_owned().into_bytes())
+        .ok_or_else(|| "the file is not valid UTF-16; save it as UTF-8".into())
 }
 
 /// Whether 8-bit text was appended to UTF-16 text. Its bytes would decode as unrelated characters.
@@ -199,6 +201,8 @@ mod tests {
             (&b"\n \r\n"[..], "empty"),
             (b"a\0\n\0b\0\n\0", "UTF-16"),
             (b"\xff\xfe\0\0a\0\0\0", "UTF-16"),
+            (b"\xff\xfea\0b", "UTF-16"),
+            (b"\xff\xfea\0\0\xd8", "UTF-16"),
             (b"one\ntw\0o\nthree\n", "both"),
             (b"a\nb\nc\n\0", "both"),
             (b"aa\r\nc\0\r\0\n\0", "mixed"),
