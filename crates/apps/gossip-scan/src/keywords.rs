@@ -1,8 +1,8 @@
 //! Finds the keywords of all rules in one pass over a text, ignoring case.
 //!
-//! This is a custom Aho-Corasick automaton, because building the `aho-corasick` crate's automaton takes a sixth of a
-//! pre-commit scan. Each step waits for a memory load, so several slices (lanes) of the text are searched in an
-//! interleaved loop.
+//! This is a custom Aho-Corasick automaton. With the built-in keywords, the fastest one of the `aho-corasick` crate takes
+//! seven times as long to build, and three times as long to search. Each step waits for a memory load, so several
+//! slices (lanes) of the text are searched in an interleaved loop.
 
 mod versions;
 
