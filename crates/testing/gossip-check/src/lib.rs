@@ -37,6 +37,7 @@ pub mod model;
 pub mod operations;
 mod periods;
 mod progress;
+pub mod quorum;
 pub mod replay;
 pub mod report;
 pub mod rules;

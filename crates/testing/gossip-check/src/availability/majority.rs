@@ -1,16 +1,14 @@
-//! The healthy majority of invariants A1 to A4.
+//! Derives from a history's faults when a majority was [healthy](crate::quorum).
 //!
-//! More than half of the members vote, reach each other, and have no fault that [`disables`] them.
-//! Every node counts as a member unless it is certainly [outside](Span::outside).
-//! All times are in nanoseconds.
+//! Every node counts as a member unless it is certainly [outside](Span::outside). All times are in nanoseconds.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use super::health::{Health, disables};
 use crate::allowances::Exemption;
 use crate::faults::Effect;
 use crate::faults::spans::Span;
+use crate::quorum::{self, Majorities, Moment, Nodes, indexes, set_of};
 
 /// A period in which the same majority was healthy.
 pub(crate) struct Window<'n> {
@@ -27,15 +25,6 @@ pub(crate) struct Disruption<'h, 'a> {
     pub(crate) affects_all: bool,
 }
 
-impl Disruption<'_, '_> {
-    fn affects(&self, majority: &[&str]) -> bool {
-        if self.span.has(&[Effect::CutsLinks]) {
-            return self.span.links().iter().any(|link| link.iter().all(|node| majority.contains(&&node[..])));
-        }
-        self.affects_all || self.span.node.as_deref().is_some_and(|node| majority.contains(&node))
-    }
-}
-
 /// The disruptions, in order of their start.
 pub(crate) fn disruptions<'h, 'a>(health: &'h Health<'a>) -> Vec<Disruption<'h, 'a>> {
     let faults = health.spans.iter().filter(|span| disables(span));
@@ -44,57 +33,60 @@ pub(crate) fn disruptions<'h, 'a>(health: &'h Health<'a>) -> Vec<Disruption<'h, 
 
 /// The windows that these disruptions leave. Those of different majorities overlap.
 pub(crate) fn windows<'n>(nodes: &'n [String], disruptions: &[Disruption<'_, '_>]) -> Vec<Window<'n>> {
+    let absences = disruptions.iter().filter_map(|disruption| disruption.span.outside());
+    let faults = disruptions.iter().map(|disruption| disruption.span.from..disruption.until);
+    let changes = faults.chain(absences).flat_map(|period| [period.start, period.end]);
+    let times: BTreeSet<i64> = changes.chain([i64::MIN]).filter(|time| *time < i64::MAX).collect();
+
+    let mut majorities = Majorities::new(nodes.len());
     let mut windows = Vec::new();
-    for size in 1..=nodes.len() / 2 + 1 {
-        let largest_cluster = 2 * size - 1;
-        let periods = periods_without(nodes.len().saturating_sub(largest_cluster), disruptions);
-        for window in subsets(nodes, size).iter().flat_map(|majority| windows_of(majority, disruptions)) {
-            let parts = periods.iter().map(|period| period.start.max(window.from)..period.end.min(window.to));
-            let overlapping = parts.filter(|part| part.start <= part.end);
-            windows.extend(overlapping.map(|part| Window {
-                majority: window.majority.clone(),
-                from: part.start,
-                to: part.end,
-            }));
-        }
+    let mut later = disruptions.iter().peekable();
+    let mut active = Vec::new();
+    for now in times {
+        active.extend(std::iter::from_fn(|| later.next_if(|disruption| disruption.span.from <= now)));
+        // A fault without a duration still ends a window, so each time is recorded before and after its faults end.
+        windows.extend(record(&mut majorities, now, nodes, &active));
+        active.retain(|disruption| now < disruption.until);
+        windows.extend(record(&mut majorities, now, nodes, &active));
     }
-    windows
+    windows.extend(majorities.healthy().map(|(majority, from)| quorum::Window { majority, from, to: i64::MAX }));
+
+    windows.sort_by_key(|window| (window.majority.count_ones(), window.majority));
+    let names = |majority| indexes(majority).map(|index| nodes[index].as_str()).collect();
+    windows.iter().map(|window| Window { majority: names(window.majority), from: window.from, to: window.to }).collect()
 }
 
-/// The periods in which no disruption affects these nodes.
-fn windows_of<'n>(majority: &[&'n str], disruptions: &[Disruption<'_, '_>]) -> Vec<Window<'n>> {
-    let mut windows = Vec::new();
-    let mut from = i64::MIN;
-    let affects =
-        |disruption: &&Disruption<'_, '_>| Exemption::FaultInMajority.applies_if(disruption.affects(majority));
-    for Disruption { span, until, .. } in disruptions.iter().filter(affects) {
-        if from < span.from {
-            windows.push(Window { majority: majority.to_vec(), from, to: span.from });
+/// Records the state of the cluster under these disruptions.
+fn record(
+    majorities: &mut Majorities<i64>,
+    now: i64,
+    nodes: &[String],
+    active: &[&Disruption<'_, '_>],
+) -> Vec<quorum::Window<i64>> {
+    let index = |name: &str| nodes.iter().position(|node| node == name);
+    let mut healthy_voters = set_of(0..nodes.len());
+    let mut unreachable: Vec<Nodes> = vec![0; nodes.len()];
+    let mut outside = BTreeSet::new();
+
+    for Disruption { span, affects_all, .. } in active {
+        if span.outside().is_some_and(|period| period.contains(&now)) {
+            outside.insert(&span.node);
         }
-        from = from.max(*until);
-    }
-    windows.push(Window { majority: majority.to_vec(), from, to: i64::MAX });
-    windows
-}
-
-/// The periods in which at least `count` nodes were outside the cluster.
-fn periods_without(count: usize, disruptions: &[Disruption<'_, '_>]) -> Vec<Range<i64>> {
-    let absences: Vec<_> =
-        disruptions.iter().filter_map(|Disruption { span, .. }| Some((&span.node, span.outside()?))).collect();
-    let changes = absences.iter().flat_map(|(_, period)| [period.start, period.end]);
-    let times = Vec::from_iter(changes.chain([i64::MIN, i64::MAX]).collect::<BTreeSet<i64>>());
-
-    let mut periods: Vec<Range<i64>> = Vec::new();
-    for (&from, &to) in times.iter().zip(&times[1..]) {
-        let outside: BTreeSet<_> =
-            absences.iter().filter(|(_, period)| period.contains(&from)).map(|(node, _)| node).collect();
-        match periods.last_mut() {
-            _ if outside.len() < count => {}
-            Some(last) if last.end == from => last.end = to,
-            _ => periods.push(from..to),
+        if span.has(&[Effect::CutsLinks]) {
+            for (from, to) in span.links().iter().filter_map(|[from, to]| index(from).zip(index(to))) {
+                unreachable[from] |= set_of([to]);
+            }
+        } else if *affects_all {
+            healthy_voters = 0;
+        } else {
+            let is_disabled =
+                |node: &usize| Exemption::FaultInMajority.applies_if(span.node.as_deref() == Some(&nodes[*node]));
+            healthy_voters &= !set_of((0..nodes.len()).filter(is_disabled));
         }
     }
-    periods
+
+    let members = nodes.len().saturating_sub(outside.len());
+    majorities.record(now, Moment { members, healthy_voters, unreachable: &unreachable })
 }
 
 /// The voters between two times. `None` if they may have changed.
@@ -115,20 +107,4 @@ pub(crate) fn healthy_since(windows: &[Window<'_>], time: i64) -> i64 {
         since = window.from;
     }
     since
-}
-
-/// Every smallest majority of the nodes.
-pub(crate) fn majorities(nodes: &[String]) -> Vec<Vec<&str>> {
-    subsets(nodes, nodes.len() / 2 + 1)
-}
-
-fn subsets(nodes: &[String], size: usize) -> Vec<Vec<&str>> {
-    let mut subsets: Vec<Vec<&str>> = vec![Vec::new()];
-    for node in nodes {
-        let with_node =
-            subsets.iter().filter(|subset| subset.len() < size).map(|subset| [&subset[..], &[node.as_str()]].concat());
-        subsets.extend(with_node.collect::<Vec<_>>());
-    }
-    subsets.retain(|subset| subset.len() == size);
-    subsets
 }

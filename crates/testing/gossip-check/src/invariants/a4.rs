@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::allowances::{Allowance, Exemption};
 use crate::availability::health::Health;
-use crate::availability::majority::{self, majorities};
+use crate::availability::majority;
 use crate::bounds::Bound;
 use crate::facts::Facts;
 use crate::faults::spans::Span;
@@ -63,8 +63,8 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: &[String], health: &Health<'_>, st
         } else {
             // While the voters change, the cluster certainly lacks a majority only if most of all nodes have stopped.
             let voters = majority::voters(nodes, &disruptions, since, after).unwrap_or_else(|| nodes.to_vec());
-            let lacks_majority =
-                majorities(&voters).iter().all(|majority| majority.iter().any(|node| halted.contains(node)));
+            let running = voters.iter().filter(|voter| !halted.contains(voter.as_str())).count();
+            let lacks_majority = running <= voters.len() / 2;
             lacks_majority.then(|| format!("{} stopped running", Vec::from_iter(halted).join(", ")))
         };
         let violation = problem.map(|problem| {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossip_check::bounds::{self, Bound, Faults};
+use gossip_check::quorum;
 
 use crate::world::hosts::Host;
 use crate::world::incidents::Incident;
@@ -197,22 +198,25 @@ impl Memory {
         let at = moment.step.at;
         let earlier = std::mem::take(&mut self.healthy_from);
 
-        for majority in subsets(&self.voters, moment.members.len() / 2 + 1) {
-            if !moment.is_intact(&majority) || majority.iter().any(|node| restarted.contains(node)) {
-                continue;
-            }
+        let is_healthy = |node: &usize| moment.runs(*node) && !restarted.contains(node);
+        let machines = 0..moment.step.machines.len();
+        let unreachable_from = |node| {
+            quorum::set_of(machines.clone().filter(|peer| !moment.connects(Host::Node(node), Host::Node(*peer))))
+        };
+        let cluster = quorum::Moment {
+            members: moment.members.len(),
+            healthy_voters: quorum::set_of(self.voters.iter().copied().filter(is_healthy)),
+            unreachable: &Vec::from_iter(machines.clone().map(unreachable_from)),
+        };
+
+        for majority in cluster.healthy_majorities() {
+            let majority = Nodes::from_iter(quorum::indexes(majority));
             let deadline = earlier.get(&majority).copied().unwrap_or(at + moment.recovery_time(&majority));
             let is_ready = majority.iter().all(|node| moment.machine(*node).is_ready);
             self.healthy_from.insert(majority, if is_ready { deadline.min(at) } else { deadline });
         }
         self.healthy_from.iter().filter(|(_, from)| **from <= at).map(|(majority, _)| majority.clone()).collect()
     }
-}
-
-fn subsets(nodes: &BTreeSet<usize>, size: usize) -> Vec<Nodes> {
-    let masks = (0_u32..1 << nodes.len()).filter(|mask| mask.count_ones() as usize == size);
-    let select = |mask: u32| (0..).zip(nodes).filter(|(bit, _)| mask >> bit & 1 == 1).map(|(_, node)| *node).collect();
-    masks.map(select).collect()
 }
 
 /// Who waits for the service.

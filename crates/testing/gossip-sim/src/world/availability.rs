@@ -8,12 +8,12 @@
 use std::time::Duration;
 
 use gossip_check::bounds::{self, Bound, Faults};
+use gossip_check::quorum::Nodes;
 use gossip_core::consensus::{Role, Status};
 use strum::VariantArray;
 
 use super::World;
 use super::excuses::Excuse;
-use super::health::Nodes;
 use super::queue::{MILLI, Nanos};
 use crate::invariants::{Rule, Violation};
 

@@ -1,14 +1,13 @@
-//! Tracks since when a majority of the nodes has been healthy and connected, which is the condition of A1 to A4.
+//! Tracks since when each node, and [a majority](gossip_check::quorum) of them, has been healthy.
 //!
 //! This depends only on the injected faults, and on whether a new node knows that it votes.
 //! A link that loses single messages counts as connected. A slow disk counts as healthy, but extends the bounds.
 
+use gossip_check::quorum::{Majorities, Moment, Nodes};
+
 use super::World;
 use super::excuses::Excuse;
 use super::queue::Nanos;
-
-/// A set of machines, with one bit per index.
-pub(super) type Nodes = u32;
 
 /// The faults at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,7 +24,7 @@ struct Faults {
     sync_times: [Nanos; 8],
 }
 
-/// Since when a set of machines has been healthy, and since when its disks have also been fast.
+/// Since when a machine has been healthy, and since when its disk has also been fast.
 #[derive(Clone, Copy, Debug, Default)]
 struct Since {
     healthy: Option<Nanos>,
@@ -46,8 +45,9 @@ pub(super) struct Health {
     /// Each machine's process count at the last event.
     generations: Vec<u32>,
     machines: Vec<Since>,
-    /// Each smallest majority. It must also be connected to count as healthy.
-    majorities: Vec<(Nodes, Since)>,
+    majorities: Majorities<Nanos>,
+    /// The same, if only machines with a fast disk count.
+    fast_majorities: Majorities<Nanos>,
     /// Since when no link has had a fault.
     links_since: Option<Nanos>,
     /// Each change of the injected sync times, with its time.
@@ -56,12 +56,12 @@ pub(super) struct Health {
 
 impl Health {
     pub(super) fn new(nodes: usize) -> Self {
-        let majorities = (0..1 << nodes).filter(|set: &Nodes| set.count_ones() as usize == nodes / 2 + 1);
         Health {
             last: Faults::default(),
             generations: vec![0; nodes],
             machines: vec![Since::default(); nodes],
-            majorities: majorities.map(|set| (set, Since::default())).collect(),
+            majorities: Majorities::new(nodes),
+            fast_majorities: Majorities::new(nodes),
             links_since: None,
             sync_times: Vec::new(),
         }
@@ -69,15 +69,14 @@ impl Health {
 
     /// Since when one and the same majority has been healthy and connected, with fast disks.
     fn majority_since(&self) -> Option<Nanos> {
-        self.majorities.iter().filter_map(|(_, since)| since.fast).min()
+        self.fast_majorities.healthy().map(|(_, since)| since).min()
     }
 
     /// The times from which a delay that began at `began` counts, each with the machines whose disks extend its bound.
     /// The delay must meet all of these bounds, so a slow minority adds nothing.
     pub(super) fn starts(&self, began: Nanos) -> impl Iterator<Item = (Nanos, Nodes)> {
         let with_fast_disks = self.majority_since().map(|since| since.max(began));
-        let with_any_disks =
-            self.majorities.iter().filter_map(move |(set, since)| Some((since.healthy?.max(began), *set)));
+        let with_any_disks = self.majorities.healthy().map(move |(set, since)| (since.max(began), set));
         let earlier = with_any_disks.filter(move |(start, _)| with_fast_disks.is_none_or(|fast| *start < fast));
 
         earlier.chain(with_fast_disks.map(|start| (start, 0)))
@@ -111,7 +110,7 @@ impl Health {
         let machine = self.machines[place];
         let since = match self.majority_since() {
             Some(majority) => machine.fast?.max(majority),
-            None => machine.healthy?.max(self.majorities.iter().filter_map(|(_, since)| since.healthy).min()?),
+            None => machine.healthy?.max(self.majorities.healthy().map(|(_, since)| since).min()?),
         };
         Some(since.max(self.links_since?))
     }
@@ -135,11 +134,10 @@ impl Health {
             since.record(now, healthy >> place & 1 == 1, slow >> place & 1 == 0);
         }
 
-        let voters = healthy & !learners;
-        for (set, since) in &mut self.majorities {
-            let is_connected = (0..).zip(unreachable).all(|(from, to)| *set >> from & 1 == 0 || *set & to == 0);
-            since.record(now, *set & voters == *set && is_connected, *set & slow == 0);
-        }
+        let moment =
+            Moment { members: self.machines.len(), healthy_voters: healthy & !learners, unreachable: &unreachable };
+        self.majorities.record(now, moment);
+        self.fast_majorities.record(now, Moment { healthy_voters: moment.healthy_voters & !slow, ..moment });
         self.links_since = (!has_faulty_link).then(|| self.links_since.unwrap_or(now));
     }
 }
