@@ -9,7 +9,7 @@ use crate::settings::Part;
 
 /// What no tier tests.
 const LIMITS: [&str; 3] = [
-    "The parts that the manual lists as [not tested under faults](docs/verify/guarantees.md#not-tested-under-faults).",
+    "The parts that the manual lists as [not tested under faults](docs/reference/test-coverage.md#not-tested-under-faults).",
     "Nodes on separate machines, faults of real hardware, and systems other than those under *Environment*.",
     "Installation and deployment, which `make test-dist test-deploy` tests.",
 ];

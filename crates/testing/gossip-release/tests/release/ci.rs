@@ -36,7 +36,7 @@ fn only_the_archive_of_a_valid_sign_off_is_published() {
         checkout.expect(0, "rm -r target/artifacts/second");
     }
     checkout.expect(0, publish);
-    assert_line(&checkout.read("target/notes.md"), "*](server/repository/blob/v1/docs/verify/guarantees.md#*");
+    assert_line(&checkout.read("target/notes.md"), "*](server/repository/blob/v1/docs/reference/test-coverage.md#*");
     checkout.expect(0, "echo rebuilt | tee -a target/artifacts/packages/gossip*");
     assert_line(&checkout.expect(1, publish), "ci: signoff-1.md is the sign-off of another archive");
     checkout.commit();
