@@ -145,7 +145,6 @@ fn add_responses<'a>(part: &mut Partition<'a, RunModel>, recorded: &Recorded<'a>
         }
     }
 
-    let first_success = calls.iter().filter(|call| call.ok()).map(Call::end).min();
     for call in calls {
         // A stale read may reflect any moment before its response.
         let from = if is_fresh(call) { call.at } else { 0 };
@@ -154,9 +153,6 @@ fn add_responses<'a>(part: &mut Partition<'a, RunModel>, recorded: &Recorded<'a>
             // A deletion's op id is retained after the run is deleted.
             (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
             (None, _) if !call.ok() => {}
-            // Release db78c04 ignored rejections before a run's first successful call,
-            // and its histories must keep their verdicts.
-            (Some(_), _) if first_success.is_none_or(|first| call.end() < first) => {}
             (None, "read-run") if call.output("status").is_some() => {
                 let observed = call.output("status").and_then(status);
                 see(observed.map_or("", Status::name), from, call, &|status| status.is_some() && status == observed);
