@@ -3,8 +3,8 @@
 //! stderr may be a file on a full disk, or a closed or blocked pipe. A message that cannot be queued or written is
 //! dropped and counted.
 //!
-//! `tracing-appender` cannot do this job. It counts no failed writes, limits lines instead of bytes, and prints to stdout
-//! if its queue is full at exit, which blocks the process when both streams share a pipe.
+//! `tracing-appender` cannot do this job. It counts no failed writes, limits lines instead of bytes, and prints to
+//! stdout if its queue is full at exit, which blocks the process when both streams share a pipe.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};

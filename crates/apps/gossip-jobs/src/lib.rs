@@ -1,7 +1,7 @@
 //! The job runner: runs commands under leases, for the items of jobs and pools, for shards, and under locks.
 //!
-//! The program `gossipctl` is composed here, from the subcommands of this crate and those of `gossip-ctl`, which administer
-//! a cluster. `args` has the whole command line, and this file calls the code of each subcommand.
+//! The program `gossipctl` is composed here, from the subcommands of this crate and those of `gossip-ctl`, which
+//! administer a cluster. `args` has the whole command line, and this file calls the code of each subcommand.
 //!
 //! `job` and `pool` create and inspect runs, `work` runs commands, and `results` stores their output.
 

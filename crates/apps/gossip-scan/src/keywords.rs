@@ -1,7 +1,7 @@
 //! Finds the keywords of all rules in one pass over a text, ignoring case.
 //!
-//! This is a custom Aho-Corasick automaton. With the built-in keywords, the fastest one of the `aho-corasick` crate takes
-//! seven times as long to build, and three times as long to search. Each step waits for a memory load, so several
+//! This is a custom Aho-Corasick automaton. With the built-in keywords, the fastest one of the `aho-corasick` crate
+//! takes seven times as long to build, and three times as long to search. Each step waits for a memory load, so several
 //! slices (lanes) of the text are searched in an interleaved loop.
 
 mod versions;

@@ -39,7 +39,8 @@ const CPU_FACTOR: u64 = if cfg!(debug_assertions) { 100 } else { 10 };
 
 /// Deterministic simulation of the real server and client under faults.
 ///
-/// Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN (an unexplained finding, or a kind of event never occurred), 254 bad arguments.
+/// Exit codes: 0 PASS, 1 FAIL, 2 UNKNOWN (an unexplained finding, or a kind of event never occurred), 254 bad
+/// arguments.
 #[derive(Debug, Parser)]
 #[command(version = report::commit())]
 struct Cli {

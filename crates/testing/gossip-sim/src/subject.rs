@@ -1,4 +1,5 @@
-//! The consumers of random numbers. Each has its own stream, so that its use of random values does not affect the others.
+//! The consumers of random numbers. Each has its own stream, so that its use of random values does not affect the
+//! others.
 
 use gossip_testkit::rng::Stream;
 

@@ -121,7 +121,8 @@ fn decoded(start: &[u8], input: impl BufRead + 'static) -> io::Result<Box<dyn Bu
     if let Some(kind) = kind.or(tar) {
         return Err(io::Error::other(format!("it is a {kind} file: unpack it first (only gzip is supported)")));
     }
-    // Only a byte order mark selects an encoding. Other bytes pass unchanged, and the parser checks that they are UTF-8.
+    // Only a byte order mark selects an encoding. Other bytes pass unchanged, and the parser checks that they are
+    // UTF-8.
     let decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).build(input);
     Ok(Box::new(BufReader::new(decoder)))
 }

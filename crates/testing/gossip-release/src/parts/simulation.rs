@@ -31,7 +31,8 @@ struct Sweep<'a> {
     repeat: &'a dyn Fn(&str) -> String,
 }
 
-/// Each fault level has its own process and step, so a crash or an interruption does not lose the results of the others.
+/// Each fault level has its own process and step, so a crash or an interruption does not lose the results of the
+/// others.
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     programs::build("gossip-sim")?;
     let steps = plan::LEVELS.map(|level| (format!("simulation-{level}"), level));

@@ -1,7 +1,7 @@
 //! Which tier must catch which planted bug. Each tier's tests read their entries from this table.
 //!
-//! Real nodes cannot show a bug that needs exact timing, two crashes in one election, an old copy of a disk or the clocks
-//! of several machines. The history checker alone cannot show one that stops a node before a worker notices it.
+//! Real nodes cannot show a bug that needs exact timing, two crashes in one election, an old copy of a disk or the
+//! clocks of several machines. The history checker alone cannot show one that stops a node before a worker notices it.
 
 use std::sync::LazyLock;
 

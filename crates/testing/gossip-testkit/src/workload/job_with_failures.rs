@@ -1,7 +1,7 @@
 //! `job-with-failures`: real `gossipctl work` processes share lists that contain a poison item and an item that hangs.
 //!
 //! Three healthy workers and one on which every command fails process one list after another
-//! (`crate::load::job`). Two of the healthy workers are persistent, and every second job stores its results.
+//! (the harness's `load::job`). Two of the healthy workers are persistent, and every second job stores its results.
 //! A part of each list is slow, so idle workers must split it.
 //! Other workers acquire leases as in the other workloads, so that the service is checked too.
 //!

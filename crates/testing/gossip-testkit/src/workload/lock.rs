@@ -1,4 +1,4 @@
-//! `lock`: real `gossipctl lock` processes read and rewrite a shared set (`crate::load::lock`).
+//! `lock`: real `gossipctl lock` processes read and rewrite a shared set (the harness's `load::lock`).
 //! Some holders are paused beyond their lease between the read and the write, and some are killed.
 //! Other workers acquire leases as in the other workloads.
 //!

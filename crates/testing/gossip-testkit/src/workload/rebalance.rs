@@ -1,4 +1,4 @@
-//! `rebalance`: real `gossipctl work` processes share a pool (`crate::load::pool`).
+//! `rebalance`: real `gossipctl work` processes share a pool (the harness's `load::pool`).
 //! Workers start, stop, die and pause, and items are removed and added.
 //! Other workers acquire leases as in the other workloads.
 //!

@@ -1,7 +1,7 @@
 //! `scan-exactly-once`: real scanners share scans of generated files.
 //! Even when killed, paused or disconnected, they must report each secret exactly once.
 //!
-//! Three `gossip-scan work` processes scan one corpus after another (`crate::load::scan`).
+//! Three `gossip-scan work` processes scan one corpus after another (the harness's `load::scan`).
 //! In addition to the nemesis's faults on the nodes, the scanners are killed, paused for longer than their leases,
 //! and disconnected from all nodes, while files change.
 //! Meanwhile some workers acquire leases as in other workloads, so that the service is checked as well.
