@@ -29,6 +29,7 @@ mod log;
 pub mod machine;
 mod members;
 mod moves;
+mod offset;
 mod quarantine;
 mod read_index;
 mod readiness;

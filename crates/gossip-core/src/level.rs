@@ -11,6 +11,7 @@
 //! | 2 | a run can have a lease limit; a parked shard can be skipped |
 //! | 3 | byte quotas; quotas can be changed; a run can have a retention time; pools and locks |
 //! | 4 | each tenant has a ceiling; runs continue at a ceiling; finished shards can drop their responses; no data is added while a disk is low |
+//! | 5 | each new leader raises the fence offset |
 //!
 //! The newest level may change until it is released. After that, a change needs a new level.
 
@@ -24,7 +25,7 @@ pub struct Level(pub u32);
 
 impl Level {
     /// The highest cluster level that this build supports.
-    pub const NEWEST: Level = Level(4);
+    pub const NEWEST: Level = Level(5);
 
     /// The first cluster level at which snapshots record their cluster level.
     pub(crate) const FIRST_NAMED: Level = Level(1);
@@ -37,6 +38,9 @@ impl Level {
 
     /// The first cluster level at which accepted runs can always finish, and growth counts against its tenant.
     pub const ISOLATED_TENANTS: Level = Level(4);
+
+    /// The first cluster level at which each new leader raises the fence offset.
+    pub const RISING_OFFSET: Level = Level(5);
 
     pub(crate) fn isolates_tenants(self) -> bool {
         self >= Level::ISOLATED_TENANTS

@@ -212,10 +212,12 @@ mutants! {
     ReadyWhileBehind = "ready-while-behind",
     /// Node 2 skips a fence when it creates the cluster's first run (the nodes' states differ).
     EntryAppliedDifferently = "entry-applied-differently",
-    /// A lone founder with an empty folder ignores `--join`, and founds a second cluster (violates invariant S1).
+    /// A lone founder with an empty folder does not wait for `gossipctl init`, and founds a second cluster (violates invariant S1).
     LoneFounderStartsAgain = "lone-founder-starts-again",
     /// A node admits a node of an earlier cluster, and stops when that one rejects it (violates invariant S6).
     OutsiderBelieved = "outsider-believed",
+    /// A node serves a request that names another cluster (violates invariant S1).
+    ClusterUnchecked = "cluster-unchecked",
     /// A change of the members is acknowledged before any node has stored its commit index (violates invariant S6).
     ChangeCommitNotStored = "change-commit-not-stored",
     /// A node lists a member twice (violates invariant G1).

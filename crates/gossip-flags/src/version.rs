@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 pub use gossip_git_hash::checked_out;
 
 /// The highest cluster level that this release supports. `gossip-worker` asserts that it equals `Level::NEWEST`.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 

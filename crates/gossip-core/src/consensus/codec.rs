@@ -13,6 +13,8 @@ const PLAIN: u8 = 1;
 /// The format of snapshots from cluster level 1 on, and of the entry that raises the level. The level is encoded first,
 /// so that an older build can report it in its error.
 const LEVELLED: u8 = 2;
+/// The format of the entry that raises the fence offset, from cluster level 5 on.
+const OFFSET: u8 = 3;
 
 /// A command in the log, after the format byte.
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,6 +28,8 @@ pub(super) struct LogCommand<C> {
 pub(super) enum Logged<C> {
     Command(LogCommand<C>),
     Raise(Level),
+    /// A new leader's clock.
+    RaiseOffset(u64),
 }
 
 fn with_format(format: u8, value: &impl Serialize) -> Vec<u8> {
@@ -43,6 +47,10 @@ pub(super) fn command_bytes(entry: &[u8]) -> Option<&[u8]> {
 
 pub(super) fn encode_raise(level: Level) -> Vec<u8> {
     with_format(LEVELLED, &level)
+}
+
+pub(super) fn encode_offset_raise(clock: u64) -> Vec<u8> {
+    with_format(OFFSET, &clock)
 }
 
 /// Whether this is the data of an entry that raises the cluster level.
@@ -87,6 +95,9 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a 
 }
 
 pub(super) fn decode_entry<'a, C: Deserialize<'a>>(bytes: &'a [u8], knows: Level) -> Result<Logged<C>, String> {
+    if let Some(clock) = bytes.strip_prefix(&[OFFSET]) {
+        return Ok(Logged::RaiseOffset(read(clock)?));
+    }
     match split_format(bytes)? {
         (PLAIN, rest) => Ok(Logged::Command(read(rest)?)),
         (_, rest) => split_level(rest, knows).map(|(level, _)| Logged::Raise(level)),

@@ -81,6 +81,9 @@ pub trait StateMachine: Debug {
     /// The level is 0 before the first call.
     fn set_level(&mut self, _: Level) {}
 
+    /// Applies the entry with a new leader's clock. See [`Group::set_offset_clock`](super::Group::set_offset_clock).
+    fn raise_offset(&mut self, _index: u64, _clock: u64) {}
+
     /// Prepares this state for a cluster that is restored from a backup. Revokes everything that the original cluster
     /// may have granted, and raises all fences to at least `floor`.
     fn take_over(&mut self, _floor: u64) {}

@@ -64,6 +64,9 @@ pub struct Grant {
     pub worker: WorkerId,
     /// The fence that every write under this lease must include.
     pub fence: Fence,
+    /// The [rise of the fence offset](super::OffsetRises) at the grant.
+    #[serde(skip)]
+    pub offset_rise: u64,
     /// When the lease was granted, on the lease clock.
     pub granted: Stamp,
     /// The lease ends when the lease clock reaches this.
@@ -298,6 +301,9 @@ pub struct LeaseView {
     pub worker: WorkerId,
     /// When the lease was granted, on the lease clock. `None` for a grant at cluster level 0.
     pub acquired: Option<Stamp>,
+    /// As in [`Grant`].
+    #[serde(skip)]
+    pub offset_rise: u64,
     /// When the lease was granted or last renewed, on the lease clock.
     pub granted: Stamp,
     /// The lease is live while the lease clock is below this value.

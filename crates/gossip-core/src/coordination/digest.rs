@@ -19,8 +19,8 @@ use crate::consensus::Encoder;
 impl State {
     /// Copies the state cheaply. The returned function encodes that copy.
     pub(super) fn digest_encoder(&self) -> Encoder {
-        let Data { quotas, clock, tenants, idle, floor, settings, is_disk_low, usage, excess } = &self.data;
-        let own = (quotas.clone(), *clock, idle.clone(), *floor, settings.clone(), tenants.len());
+        let Data { quotas, clock, tenants, idle, floor, settings, is_disk_low, rises, usage, excess } = &self.data;
+        let own = (quotas.clone(), *clock, idle.clone(), *floor, settings.clone(), rises.clone(), tenants.len());
         let sizes = (*is_disk_low, *usage, *excess, self.spare.clone());
         let mut parts = vec![part((self.level, self.expiries.clone(), own, sizes))];
         for (name, Tenant { runs, shards, floor, deletions, deleted_at, usage }) in tenants {

@@ -9,6 +9,7 @@ use super::command::Cursor;
 use super::ids::{Fence, RunId, ShardId, Stamp, TenantId, WorkerId};
 use super::paged::PagedVec;
 use super::range::Range;
+use super::rises::OffsetRises;
 use super::run::Run;
 use super::shard::{Root, Shard};
 use super::state::State;
@@ -21,6 +22,7 @@ pub struct RunRef<'a> {
     /// The run's name.
     pub name: &'a RunId,
     run: &'a Run,
+    rises: &'a OffsetRises,
 }
 
 /// A copy of a run that later changes to the state do not affect.
@@ -33,6 +35,7 @@ pub struct FrozenRun {
     /// The members of a pool, and when each membership expires.
     pub members: BTreeMap<WorkerId, Stamp>,
     records: PagedVec<Shard>,
+    rises: OffsetRises,
     /// Set for a pool and for locks.
     items: Option<PagedVec<Root>>,
 }
@@ -50,7 +53,7 @@ pub struct ShardRef<'a> {
     pub status: ShardStatus,
     /// Whether an operator skipped the shard. Its status is then Done.
     pub skipped: bool,
-    /// The holder, fence and deadline of the recorded lease, which may have expired.
+    /// The holder, fence and deadline of the recorded lease, which may have expired. The fence includes its rise.
     pub lease: Option<(&'a WorkerId, Fence, Stamp)>,
     /// The last checkpoint.
     pub cursor: Option<&'a Cursor>,
@@ -65,17 +68,18 @@ pub struct ShardRef<'a> {
 impl State {
     /// All runs in the order of their tenants and names, starting at `from`.
     pub fn runs_from<'a>(&'a self, from: Option<&'a (TenantId, RunId)>) -> impl Iterator<Item = RunRef<'a>> {
+        let rises = &self.data.rises;
         let first_tenant = from.map_or(Bound::Unbounded, |(tenant, _)| Bound::Included(tenant));
         self.data.tenants.range((first_tenant, Bound::Unbounded)).flat_map(move |(tenant, data)| {
             let from = from.filter(|(first, _)| first == tenant);
             let first_run = from.map_or(Bound::Unbounded, |(_, run)| Bound::Included(run));
-            data.runs.range((first_run, Bound::Unbounded)).map(move |(name, run)| RunRef { tenant, name, run })
+            data.runs.range((first_run, Bound::Unbounded)).map(move |(name, run)| RunRef { tenant, name, run, rises })
         })
     }
 
     /// Copies one run, if it exists.
     pub fn freeze_run(&self, tenant: &TenantId, name: &RunId) -> Option<FrozenRun> {
-        Some(RunRef { tenant, name, run: self.run(tenant, name).ok()? }.freeze())
+        Some(RunRef { tenant, name, run: self.run(tenant, name).ok()?, rises: &self.data.rises }.freeze())
     }
 }
 
@@ -103,6 +107,7 @@ impl RunRef<'_> {
             summary: self.run.summary_now(self.name),
             members: members.map(|(worker, member)| (worker.clone(), member.deadline)).collect(),
             records: self.run.shards.records.clone(),
+            rises: self.rises.clone(),
             items: self.run.pool.as_ref().map(|_| self.run.roots.clone()),
         }
     }
@@ -116,13 +121,14 @@ impl FrozenRun {
         self.records.iter().filter(|shard| shard.status != ShardStatus::Split && !shard.is_vacant()).map(move |shard| {
             let status = if is_aborted && !shard.status.is_terminal() { ShardStatus::Cancelled } else { shard.status };
             let lease = shard.lease.as_ref().filter(|_| status == ShardStatus::Active);
+            let fence = || Fence(shard.fence.0.saturating_add(self.rises.at(shard.timing.turn)));
             ShardRef {
                 name: &shard.name,
                 item: self.items.as_ref().map(|roots| &roots[shard.root as usize].metadata[..]),
                 range: &shard.range,
                 status,
                 skipped: shard.skipped,
-                lease: lease.map(|lease| (&lease.worker, shard.fence, lease.deadline)),
+                lease: lease.map(|lease| (&lease.worker, fence(), lease.deadline)),
                 cursor: shard.cursor.as_deref(),
                 reason: &shard.reason,
                 granted: (shard.timing.turn > 0).then_some(shard.timing.since),

@@ -25,9 +25,12 @@ pub(super) fn blocks_grants(cx: &Context, lease: &Lease) -> bool {
     is_live(lease.deadline, cx.now, cx.planted) && !cx.planted.is(Mutant::AcquireIgnoresLiveLease)
 }
 
-/// A write needs the shard's current fence.
+/// A write needs the shard's current fence, with or without the rise of its grant.
 pub(super) fn is_fenced_off(cx: &Context, shard: &Shard, fence: Fence) -> bool {
-    fence > shard.fence || (fence < shard.fence && !cx.planted.is(Mutant::FenceUnchecked))
+    if fence > shard.fence {
+        return fence.0 - shard.fence.0 != cx.rises.at(shard.timing.turn);
+    }
+    fence < shard.fence && !cx.planted.is(Mutant::FenceUnchecked)
 }
 
 /// A write needs a live lease. This also applies when a planted bug accepts an old fence.

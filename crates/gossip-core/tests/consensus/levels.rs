@@ -108,6 +108,6 @@ fn a_node_does_not_start_on_data_of_an_unsupported_level() {
     let disk = net.hosts[&1].disk.clone();
     let config = Config { knows: OLD, raise_to: OLD, ..Config::default() };
     let problem = Group::new(1, config, disk, List::default(), Planted::NONE, net.now).expect_err("it starts");
-    let words = "it has level 4, and this build supports levels up to 0: start a newer build";
+    let words = "it has level 5, and this build supports levels up to 0: start a newer build";
     assert!(problem.to_string().contains(words), "{problem}");
 }

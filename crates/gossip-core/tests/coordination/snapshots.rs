@@ -163,8 +163,8 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
         world.state.restore(&bytes).unwrap_err();
         assert_eq!(world.state.snapshot(), good);
     }
-    let newer = world.state.restore(&[7]).unwrap_err();
-    assert_eq!(newer.to_string(), "snapshot cannot be read: format 7, this build reads formats 2 to 6");
+    let newer = world.state.restore(&[8]).unwrap_err();
+    assert_eq!(newer.to_string(), "snapshot cannot be read: format 8, this build reads formats 2 to 7");
 }
 
 #[test]
