@@ -5,17 +5,21 @@ use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::{Request, Response, Status};
 
 /// The size limit for responses. The largest ones are a split into 256 children with 4 KiB keys (2 MiB), a list page
 /// (1 MiB of rows), and the member list (up to 69 KiB per node).
 pub(crate) const LARGEST_ANSWER: usize = 8 << 20;
 
 /// Calls the RPC at `path` once, and returns the encoded response.
-pub(crate) async fn call(channel: Channel, path: &'static str, request: Request<Vec<u8>>) -> Result<Bytes, Status> {
+pub(crate) async fn call(
+    channel: Channel,
+    path: &'static str,
+    request: Request<Vec<u8>>,
+) -> Result<Response<Bytes>, Status> {
     let mut grpc = Grpc::new(channel).max_decoding_message_size(LARGEST_ANSWER);
     grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    Ok(grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
+    grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await
 }
 
 /// Passes encoded messages through.

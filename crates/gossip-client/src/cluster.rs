@@ -51,6 +51,16 @@ impl Client {
         self.unary(Kind::Read, v1::StatusRequest {}).await
     }
 
+    /// Lets a lone founder without data found its cluster. Returns `false` if the responding node had data already.
+    ///
+    /// # Errors
+    /// `NODE_REPLACED` if the founder can see that its cluster exists.
+    pub async fn init(&self) -> Result<bool, Error> {
+        // The founder first listens for other nodes, so one attempt gets all the time.
+        let deadline = self.options().deadline;
+        Ok(self.with_times(deadline, deadline).unary(Kind::Mutation, v1::InitRequest {}).await?.changed)
+    }
+
     /// Returns the cluster's members, as seen by the responding node.
     ///
     /// # Errors

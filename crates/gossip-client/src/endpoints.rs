@@ -22,7 +22,7 @@ use crate::background;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::flow::Flow;
-use crate::learned::{Cluster, FOLLOWER_DELAY, Learned};
+use crate::learned::{FOLLOWER_DELAY, Learned};
 
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,18 +210,36 @@ impl Pool {
 
         let ends_outage = std::mem::take(&mut state.switches) > 0;
         if state.follower.0.as_ptr() != Arc::as_ptr(connection) || ends_outage && state.is_follower_searching {
-            let _entered = self.background.get().map(Handle::enter);
-            // A delay is never extended, or a client that keeps changing its node would not learn the members.
-            if state.follower_start <= Instant::now() {
-                state.follower_start = Instant::now() + FOLLOWER_DELAY;
-            }
-
-            let mut task = JoinSet::new();
-            let follower = follow();
-            task.spawn(sleep_until(state.follower_start).then(|()| follower));
-            state.follower = (Arc::downgrade(connection), task);
-            state.is_follower_searching = false;
+            self.replace_follower(&mut state, connection, follow());
         }
+    }
+
+    /// Starts to follow the members, unless a task does so. A queued call gets no response for a long time, and the client
+    /// must learn its cluster meanwhile.
+    pub(crate) fn note_queued<F>(&self, connection: &Arc<Connection>, follow: impl FnOnce() -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut state = self.lock();
+        if state.follower.1.is_empty() {
+            self.replace_follower(&mut state, connection, follow());
+        }
+    }
+
+    fn replace_follower<F>(&self, state: &mut State, connection: &Arc<Connection>, follower: F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let _entered = self.background.get().map(Handle::enter);
+        // A delay is never extended, or a client that keeps changing its node would not learn the members.
+        if state.follower_start <= Instant::now() {
+            state.follower_start = Instant::now() + FOLLOWER_DELAY;
+        }
+
+        let mut task = JoinSet::new();
+        task.spawn(sleep_until(state.follower_start).then(|()| follower));
+        state.follower = (Arc::downgrade(connection), task);
+        state.is_follower_searching = false;
     }
 
     pub(crate) fn has_found_leader_since(&self, time: Instant) -> bool {
@@ -241,9 +259,9 @@ impl Pool {
     }
 
     /// Records the members' addresses, as the node at `from` has reported them.
-    pub(crate) fn learn(&self, from: &String, cluster: &Cluster, addresses: Vec<String>) {
-        let removed = self.lock().learned.replace(cluster, addresses);
-        self.confirm(from, cluster);
+    pub(crate) fn learn(&self, from: &String, addresses: Vec<String>) {
+        let removed = self.lock().learned.replace(addresses);
+        self.confirm(from);
         // A removed node's machine may be switched off, and would cost a call a timeout.
         removed.iter().filter(|address| self.endpoints.contains(address)).for_each(|address| self.is_silent(address));
     }
@@ -255,19 +273,13 @@ impl Pool {
         }
     }
 
-    /// Records that a node of `cluster` has responded at this address.
-    pub(crate) fn confirm(&self, address: &String, cluster: &Cluster) {
-        self.lock().learned.confirm(address, cluster);
-    }
-
-    /// Whether a node of `cluster` at this address is one of ours. Only the endpoints decide which cluster that is.
-    pub(crate) fn accepts(&self, address: &String, cluster: &Cluster) -> bool {
-        let learned = &self.lock().learned;
-        self.endpoints.contains(address) || learned.addresses.is_empty() || learned.cluster == *cluster
+    /// Records that a node of this cluster has responded at this address.
+    pub(crate) fn confirm(&self, address: &String) {
+        self.lock().learned.confirm(address);
     }
 
     /// The endpoints, and then the other members' addresses. Unresponsive ones come last.
-    fn known_addresses(&self) -> Vec<String> {
+    pub(crate) fn known_addresses(&self) -> Vec<String> {
         let state = self.lock();
         let learned = state.learned.beyond(&self.endpoints);
         let mut addresses: Vec<String> = self.endpoints.iter().chain(learned).cloned().collect();

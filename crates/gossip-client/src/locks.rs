@@ -25,6 +25,8 @@ pub struct LockInfo {
     /// When the holder got the lock, in milliseconds on the lease clock. `None` without a lease, or for a grant below
     /// cluster level 1.
     pub acquired_ms: Option<u64>,
+    /// The holder's [`LeaseGuard::fence`].
+    pub storage_fence: u64,
 }
 
 impl Client {
@@ -41,7 +43,11 @@ impl Client {
         let request = self.list_request(LOCKS, None, after, size, consistency);
         let response = self.unary(Kind::Read, request).await?;
         self.set_fence_offset(response.fence_offset);
-        shard_page(response, |shard| Ok(LockInfo { acquired_ms: shard.acquired_ms, shard: convert::info(shard)? }))
+        let latest_offset = response.fence_offset;
+        shard_page(response, |shard| {
+            let storage_fence = shard.fence.saturating_add(shard.fence_offset.unwrap_or(latest_offset));
+            Ok(LockInfo { acquired_ms: shard.acquired_ms, storage_fence, shard: convert::info(shard)? })
+        })
     }
 
     /// Waits for a lock, also through outages, and keeps it until the guard is dropped. A lock needs no set-up.

@@ -69,6 +69,11 @@ pub(crate) trait Answer {
     fn place(&self) -> Option<LogPlace> {
         None
     }
+
+    /// Whether the response may decide which cluster the client belongs to.
+    fn can_choose_cluster(&self) -> bool {
+        true
+    }
 }
 
 macro_rules! answers {
@@ -98,8 +103,15 @@ answers!(of mutations: RunResponse DeleteRunResponse GrantResponse RenewResponse
     ParkResponse UnparkResponse SkipShardResponse SplitReplaceResponse SplitResidualResponse PoolResponse SetQuotasResponse);
 answers!(of reads: GetRunResponse ListRunsResponse GetShardResponse ListShardsResponse ListTenantsResponse
     GetPoolResponse QuotasResponse);
-answers!(of nodes: StatusResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse
+answers!(of nodes: InitResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse
     DigestResponse);
+
+/// A node that is not ready may be left over from an earlier cluster.
+impl Answer for v1::StatusResponse {
+    fn can_choose_cluster(&self) -> bool {
+        self.ready
+    }
+}
 
 /// Each message of a watch has a position, but the stream itself has none.
 impl<T> Answer for tonic::Streaming<T> {}

@@ -72,6 +72,8 @@ pub struct LeaseRef {
 pub struct Grant {
     /// Pass this to every write.
     pub lease: LeaseRef,
+    /// The number that [`Client::storage_fence`](crate::Client::storage_fence) adds to the lease's fence.
+    pub fence_offset: u64,
     /// When the lease was granted, in ms on the lease clock.
     pub granted_ms: u64,
     /// The lease ends when the lease clock reaches this.

@@ -52,5 +52,7 @@ impl Client {
 
 async fn send(rpc: &dyn DynRpc, channel: Channel, request: Request<Duration>) -> Result<Response<AnyResponse>, Status> {
     let response = bytes_codec::call(channel, rpc.path(), request.map(|wait| rpc.to_bytes(wait))).await?;
-    rpc.decode_response(response).map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    let (metadata, bytes, extensions) = response.into_parts();
+    let message = rpc.decode_response(bytes).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(Response::from_parts(metadata, message, extensions))
 }

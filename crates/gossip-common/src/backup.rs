@@ -29,6 +29,9 @@ pub const LONGEST_HEAD: usize = 1 << 20;
 pub struct Head {
     /// The id of the cluster that the backup was taken from.
     pub cluster: String,
+    /// That cluster's identity. Before 0.8, only its id and its fence offset were recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
     /// The last log index that the backup includes.
     pub index: u64,
     /// The Raft term of the last included entry.

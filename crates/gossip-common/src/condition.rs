@@ -4,8 +4,6 @@
 pub const READY: &str = "ready";
 /// The node's own id, and those of the voters that it has a connection to.
 pub const CONNECTED: &str = "connected";
-/// Whether a lone founder without `--join` has other members. No other node has this entry.
-pub const JOIN_MISSING: &str = "join-missing";
 /// The free space on the node's disk.
 pub const DISK_FREE: &str = "disk-free";
 /// Whether the node is low on disk space.
@@ -22,9 +20,9 @@ pub const DIFFERS: &str = "differs";
 /// Another node has a different state, and no majority agrees.
 pub const DISPUTED: &str = "disputed";
 
-/// The advice for a lone founder. It follows the node's name.
-pub const NEEDS_JOIN: &str = "is the only founder, and would found a second cluster if it lost its disk: \
-    keep its --peers, add --join with the other members' addresses, and restart it";
+/// What a lone founder without data reports. It follows the node's name.
+pub const NEEDS_INIT: &str = "has no data, and serves nothing. For a new cluster, run `gossipctl init`. If it has lost \
+    its disk, replace it or restore a backup";
 
 /// A condition that needs an operator's attention.
 #[derive(Debug)]
@@ -39,7 +37,6 @@ pub struct Warning {
 
 const WARNINGS: &[Warning] = &[
     Warning { key: DISK_LOW, value: "true", label: "low disk", text: "is low on disk space" },
-    Warning { key: JOIN_MISSING, value: "true", label: "needs --join", text: NEEDS_JOIN },
     Warning { key: STATE, value: DIFFERS, label: DIFFERS, text: "differs from the majority, and serves no clients" },
     Warning { key: STATE, value: DISPUTED, label: DISPUTED, text: "differs from another node, and no majority agrees" },
 ];

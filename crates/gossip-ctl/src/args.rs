@@ -19,6 +19,8 @@ pub use quota::{QuotaCommand, SetQuota};
 /// The commands that set up, inspect and change the nodes.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
+    /// Found a one-node cluster, whose node serves nothing until then
+    Init,
     /// Show each endpoint's role and progress
     Status,
     /// Show each endpoint's view of the cluster

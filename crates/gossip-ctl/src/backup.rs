@@ -36,8 +36,8 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
     target.keep().map_err(unwritable)?;
     let text = format!("{}: {head}", file.display());
     let json = json!({
-        "file": file.display().to_string(), "bytes": size, "cluster_id": head.cluster, "index": head.index,
-        "level": head.level, "lease_clock_ms": head.lease_clock_ms, "runs": head.runs, "shards": head.shards,
+        "file": file.display().to_string(), "bytes": size, "cluster_id": head.cluster, "identity": head.identity,
+        "index": head.index, "level": head.level, "lease_clock_ms": head.lease_clock_ms, "runs": head.runs, "shards": head.shards,
     });
     Ok(global.print(out, &show::done(text, json))?)
 }

@@ -8,11 +8,12 @@ use crate::args::{LeaseCommand, NodeCommand, QuotaCommand, RunCall, ShardCommand
 use crate::call::{self, Call};
 use crate::failure::Failure;
 use crate::global::Global;
-use crate::{backup, certs, check, digest, outcome, quota, ranges, show};
+use crate::{backup, certs, check, digest, init, outcome, quota, ranges, show};
 
 impl NodeCommand {
     pub async fn execute(self, global: &Global, out: &mut dyn Write) -> Result<(), Failure> {
         match self {
+            NodeCommand::Init => Ok(global.print(out, &init::init(&global.client()?).await?)?),
             NodeCommand::Status => print_status(&global.client()?, global, out).await,
             NodeCommand::Members => {
                 let views = call::views(&global.client()?).await;

@@ -15,6 +15,7 @@ mod digest;
 mod execute;
 pub mod failure;
 mod global;
+mod init;
 pub mod invoked;
 mod members;
 pub mod outcome;

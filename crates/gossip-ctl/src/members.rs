@@ -1,7 +1,6 @@
 //! Membership changes and leadership transfers. Each command can be repeated after an interruption.
 
 use gossip_client::{Client, ClusterView, Consistency, Error, Member, OpId};
-use gossip_common::condition::{JOIN_MISSING, NEEDS_JOIN};
 use gossip_common::replacement;
 use serde_json::json;
 
@@ -28,9 +27,7 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
                     "{name} is already a member (node id {id}); if it lost its data, run {GOSSIPCTL} replace {name}"
                 )
             };
-            let warnings = founder_warnings(client).await;
-            let text = warnings.iter().fold(text, |text, warning| format!("{text}\nwarning: {warning}"));
-            show::done(text, json!({ "node": name, "node_id": id, "changed": changed, "warnings": warnings }))
+            show::done(text, json!({ "node": name, "node_id": id, "changed": changed, "warnings": [] }))
         }
         ClusterCommand::Remove { name } => {
             let changed = remove(client, op, &name).await.map_err(mutation)?;
@@ -45,13 +42,6 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
         }
     };
     Ok(under(op, report))
-}
-
-/// The advice for a lone founder whose cluster has just grown. `status` repeats it, so an error is ignored here.
-async fn founder_warnings(client: &Client) -> Vec<String> {
-    let members = client.members().await.unwrap_or_default();
-    let founders = members.iter().filter(|member| member.facts.contains_key(JOIN_MISSING) && members.len() > 1);
-    founders.map(|founder| format!("{} {NEEDS_JOIN}", founder.node)).collect()
 }
 
 /// Returns the node's id if the change was rejected only because it is already in effect.

@@ -116,7 +116,10 @@ pub(super) fn statuses(
     });
     let rows: Vec<_> = nodes.iter().map(row).collect();
     let majority = majority::majority(nodes, view.filter(|_| leader(nodes).is_some()));
-    let warnings = view.map(members::warnings).unwrap_or_default();
+    let waiting = nodes.iter().filter_map(|(_, status)| status.as_ref().ok()).filter(|status| status.awaits_init);
+    let mut warnings: Vec<String> =
+        waiting.map(|status| format!("{} {}", status.node, condition::NEEDS_INIT)).collect();
+    warnings.extend(view.map(members::warnings).unwrap_or_default());
 
     let mut lines = vec![table(&HEAD, &rows)];
     lines.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
@@ -145,6 +148,7 @@ fn status_json(endpoint: &str, status: &NodeStatus, view: Option<&ClusterView>) 
     let fact = |key: &str| member?.facts.get(key);
     json!({
         "endpoint": endpoint, "node": status.node, "node_id": status.node_id, "cluster_id": status.cluster_id,
+        "identity": status.identity, "awaits_init": status.awaits_init,
         "role": role(status.role()), "ready": status.ready, "loading": status.loading, "term": status.term, "leader": status.leader,
         "leader_address": status.leader_address, "last_index": status.last_index, "commit_index": status.commit_index,
         "applied_index": status.applied_index, "snapshot_index": status.snapshot_index,

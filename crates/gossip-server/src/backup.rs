@@ -13,6 +13,7 @@ use bytes::Bytes;
 use gossip_common::backup::{FORMAT, LONGEST_HEAD, MARK, SUM, head};
 use gossip_core::consensus::{Frozen, Group, SnapshotRecord};
 use gossip_core::coordination::State;
+use gossip_proto::identity::ClusterIdentity;
 use sha2::{Digest, Sha256};
 
 /// The size of each chunk of a streamed backup.
@@ -23,6 +24,13 @@ pub const UNKNOWN_CLUSTER: &str = "unknown";
 
 /// The term in the header of an export that has only a snapshot, because the log with that snapshot's term was lost.
 pub const UNKNOWN_TERM: u64 = 0;
+
+/// The identity of the cluster that a backup was taken from. `None` for an export without an identity file.
+pub(crate) fn source(head: &Head) -> Option<ClusterIdentity> {
+    let recorded = head.identity.as_ref().and_then(|identity| identity.parse().ok());
+    let identity = recorded.unwrap_or_else(|| ClusterIdentity::new(&head.cluster, head.fence_offset));
+    (head.cluster != UNKNOWN_CLUSTER).then_some(identity)
+}
 
 /// Describes a backup's contents in one line.
 pub fn summary(head: &Head) -> String {
@@ -46,21 +54,28 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Captures everything that this node of `cluster` has applied.
+    /// Captures everything that this node has applied. `fence_offset` is the one with which its cluster was founded.
     ///
     /// # Errors
     /// The log lacks the last applied entry, which is a bug.
-    pub fn take(cluster: &str, group: &Group<State>) -> Result<Self, String> {
+    pub fn take(cluster: Option<ClusterIdentity>, fence_offset: u64, group: &Group<State>) -> Result<Self, String> {
         let state = group.freeze()?;
         let totals = group.machine().totals();
         let members = group.members().nodes.iter();
+        let rises = group.machine().offset_rises();
+        // A stopped node may not have recorded the time from its log yet.
+        let complete = |cluster: ClusterIdentity| match cluster.time {
+            0 => ClusterIdentity { time: rises.first_time().unwrap_or(0), ..cluster },
+            _ => cluster,
+        };
         let head = Head {
-            cluster: cluster.to_owned(),
+            cluster: cluster.as_ref().map_or(UNKNOWN_CLUSTER, |cluster| &cluster.id).to_owned(),
+            identity: cluster.map(|cluster| complete(cluster).to_string()),
             index: 0,
             term: 0,
             level: group.level().0,
             lease_clock_ms: group.status().stamp,
-            fence_offset: 0,
+            fence_offset: fence_offset.saturating_add(rises.latest()),
             members: members.map(|m| Member { node: m.name.clone(), address: m.address.clone() }).collect(),
             runs: totals.runs,
             shards: totals.shards,
@@ -68,12 +83,6 @@ impl Draft {
             build: crate::build(),
         };
         Ok(Draft { head, state })
-    }
-
-    /// Records the cluster's fence offset, which is not part of its state.
-    #[must_use]
-    pub fn with_fence_offset(self, fence_offset: u64) -> Self {
-        Draft { head: Head { fence_offset, ..self.head }, ..self }
     }
 
     /// Encodes the state. Takes time linear in its size.
@@ -157,6 +166,7 @@ mod tests {
         let members = vec![Member { node: "n1".into(), address: "a:1".into() }];
         let head = Head {
             cluster: "c".into(),
+            identity: Some("c-5".into()),
             index: 7,
             term: 2,
             level: 1,

@@ -3,5 +3,5 @@
 pub(crate) mod discover;
 pub(crate) mod join;
 pub(crate) mod load;
-pub(crate) mod lost_disk;
 pub mod restore;
+pub(crate) mod witness;

@@ -79,7 +79,7 @@ pub struct NodeArgs {
     /// All founders and their current addresses. Use the same list on each, and never change the names
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: Option<String>,
-    /// Join a running cluster through these nodes. A founder without data asks them whether it has lost its disk
+    /// Join a running cluster through these nodes. A founder without data does so once it is replaced
     #[arg(long, env = "GOSSIP_JOIN", value_name = "HOST:PORT,…")]
     pub join: Option<String>,
     /// The address at which nodes and clients reach this node, if it differs from its --peers entry or --listen
@@ -194,6 +194,8 @@ pub struct Settings {
     pub data: PathBuf,
     /// The folder in `GOSSIP_DATA`, if `--data` names another.
     pub overridden_data: Option<PathBuf>,
+    /// Whether this is `gossip-worker dev`, which founds its cluster without `gossipctl init`.
+    pub is_dev: bool,
     /// The time between two comparisons of the members' states.
     pub compare_interval: Duration,
     /// The value of `--hold-level`, which may exceed the levels of this build.
@@ -379,6 +381,7 @@ impl NodeArgs {
             cluster,
             data,
             overridden_data: None,
+            is_dev: false,
             compare_interval: Duration::from_secs(self.compare_interval_s),
             hold_level: self.hold_level.map(Level),
             auth,

@@ -5,6 +5,6 @@ mod size;
 pub mod thread;
 
 pub use gossip_storage::{
-    Disk, Identity, IdentityFile, Opened, PeerRejection, Snapshots, StoreError, clear, is_opening, look,
+    Disk, Identity, IdentityFile, Opened, PeerRejection, Snapshots, StoreError, check_usable, clear, is_opening, look,
 };
 pub use size::{Space, watch_space};

@@ -21,6 +21,7 @@ mod snapshot;
 
 pub use addresses::{Addresses, node_id_at, status_at};
 pub use inbound::{Inbound, Packets};
+pub(crate) use link::SLOWEST_RETRY;
 pub use outbound::Outbound;
 pub use roster::Roster;
 
@@ -40,6 +41,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::auth::Auth;
 use crate::cluster::fence_offset::FenceOffset;
+use crate::cluster::identity::OwnIdentity;
 use crate::driver::Handle;
 
 /// The size limit for a peer's message. It leaves room for one entry beyond Raft's own limit.
@@ -67,8 +69,8 @@ fn mark_data_lane(metadata: &mut MetadataMap) {
 /// The identity that this node presents on each stream.
 #[derive(Clone, Debug)]
 pub struct Local {
-    /// The cluster's id.
-    pub cluster: String,
+    /// The cluster's identity.
+    pub cluster: OwnIdentity,
     /// The Raft id.
     pub id: u64,
     /// The name given by `--id`.
@@ -77,7 +79,7 @@ pub struct Local {
     pub life: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
-    /// The cluster's fence offset.
+    /// The fence offset with which the cluster was founded.
     pub fence_offset: FenceOffset,
     /// The highest cluster level that this node accepts.
     pub raise_to: Level,
@@ -93,7 +95,7 @@ impl Local {
     /// The handshake message for node `to`.
     pub fn hello(&self, to: u64) -> v1::PeerHello {
         v1::PeerHello {
-            cluster_id: self.cluster.clone(),
+            cluster_id: self.cluster.get().id.clone(),
             from: self.id,
             to,
             from_name: self.name.clone(),
@@ -103,7 +105,7 @@ impl Local {
             raise_to: self.raise_to.0,
             start: self.start.count,
             marks: self.start.marks.iter().copied().collect(),
-            standing: Some(v1::PeerStanding::default()),
+            standing: Some(v1::PeerStanding { fence_offset: self.cluster.get().time, ..v1::PeerStanding::default() }),
         }
     }
 }

@@ -69,6 +69,16 @@ pub fn check_room(folder: impl Into<DataDir>, needed: u64) -> Result<(), StoreEr
     folder.into().check_room(needed)
 }
 
+/// Creates a folder if it is missing, and checks that this process can lock it. It still counts as empty afterwards.
+///
+/// # Errors
+/// The folder is not writable, or is in use.
+pub fn check_usable(folder: impl Into<DataDir>) -> Result<(), StoreError> {
+    let dir = folder.into();
+    dir.create()?;
+    dir.lock().map(drop)
+}
+
 impl DataDir {
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.path.join(name)

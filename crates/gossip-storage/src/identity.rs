@@ -56,9 +56,15 @@ pub struct Identity {
     /// Whether the initial state came from a backup. An empty cluster is then never created in this folder.
     #[serde(default)]
     pub restored: bool,
-    /// The cluster's fence offset. Until [`Identity::met`] is set, it is this founder's proposal.
+    /// The fence offset with which the cluster was founded. Until [`Identity::met`] is set, it is this founder's proposal.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub fence_offset: u64,
+    /// The time in the identity of a cluster that was founded without an offset. It is a copy from the log.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub time: u64,
+    /// The origin in the identity of a restored cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -83,6 +89,8 @@ impl Identity {
             peer_folders: BTreeMap::new(),
             restored: false,
             fence_offset: 0,
+            time: 0,
+            origin: None,
         }
     }
 
@@ -228,6 +236,14 @@ impl IdentityFile {
     /// The folder cannot be written.
     pub fn set_level(&self, level: Level) -> Result<(), StoreError> {
         self.identity.update(|identity| identity.format = identity.format.max(VERSION + level.0))
+    }
+
+    /// Sets [`Identity::time`].
+    ///
+    /// # Errors
+    /// The folder cannot be written.
+    pub fn set_time(&self, time: u64) -> Result<(), StoreError> {
+        self.identity.update(|identity| identity.time = time)
     }
 
     pub(crate) fn set_stored(&self) -> Result<(), StoreError> {

@@ -18,10 +18,9 @@ pub(crate) async fn list(client: &Client, consistency: Consistency) -> Result<Re
     };
     locks.sort_by(|a, b| a.shard.metadata.cmp(&b.shard.metadata));
 
-    let held = locks.iter().filter_map(|LockInfo { shard: lock, acquired_ms, .. }| {
+    let held = locks.iter().filter_map(|LockInfo { shard: lock, acquired_ms, storage_fence: fence, .. }| {
         let lease = lock.lease.as_ref().filter(|lease| clock < lease.deadline_ms)?;
         let name = String::from_utf8_lossy(&lock.metadata);
-        let fence = lock.fence.saturating_add(client.fence_offset());
         let left = lease.deadline_ms - clock;
         let held_ms = acquired_ms.map(|acquired| clock.saturating_sub(acquired));
         let row = vec![

@@ -73,7 +73,7 @@ fn unresponsive_endpoints_are_tried_last() {
 async fn the_own_address_of_a_node_behind_an_endpoint_is_not_used() {
     let [proxy, behind, other] = ["proxy:1", "a:1", "b:1"].map(String::from);
     let pool = Pool::new(vec![proxy.clone()], Duration::from_secs(1), Dialer::default()).unwrap();
-    pool.learn(&proxy, &Cluster::default(), vec![behind.clone(), other.clone()]);
+    pool.learn(&proxy, vec![behind.clone(), other.clone()]);
     pool.note_route(&proxy, behind);
 
     pool.is_silent(&proxy);
@@ -86,17 +86,14 @@ async fn the_own_address_of_a_node_behind_an_endpoint_is_not_used() {
 async fn a_learned_address_is_used_only_after_the_endpoints_and_once_it_has_answered_for_this_cluster() {
     let pool = pool(&["a:1", "b:2"]).unwrap();
     let [endpoint, member, foreign] = ["a:1", "member:1", "foreign:1"].map(String::from);
-    let cluster = |id: &str, fence_offset| Cluster { id: id.into(), fence_offset };
-    pool.learn(&endpoint, &cluster("ours", 1), vec![endpoint.clone(), member.clone(), foreign.clone()]);
+    pool.learn(&endpoint, vec![endpoint.clone(), member.clone(), foreign.clone()]);
     let fail = |address| (pool.choose(away(address)).address, pool.unconfirmed());
     assert_eq!(fail("a:1"), ("b:2".into(), vec![]));
     assert_eq!(fail("b:2"), ("a:1".into(), vec![]));
     assert_eq!(fail("a:1"), ("b:2".into(), vec![member.clone(), foreign.clone()]));
 
-    pool.confirm(&foreign, &cluster("theirs", 1));
-    pool.confirm(&foreign, &cluster("ours", 2));
     assert_eq!(fail("b:2").0, "a:1");
-    pool.confirm(&member, &cluster("ours", 1));
+    pool.confirm(&member);
     assert_eq!(fail("a:1").0, member);
 
     pool.note_served(&pool.connection(&member).unwrap(), false, || async {});

@@ -311,6 +311,7 @@ impl ClusterService for Node {
     methods! {
         status(StatusRequest) -> StatusResponse
             => |_| String::new(), |_| v1::StatusResponse { node: "fake".into(), ..v1::StatusResponse::default() };
+        init(InitRequest) -> InitResponse;
         members(MembersRequest) -> MembersResponse;
         transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse
             => |_| String::new(), |q| v1::TransferLeaderResponse { leader: q.to };

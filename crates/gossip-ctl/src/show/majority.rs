@@ -1,6 +1,6 @@
 //! Says whether the cluster still accepts new work if one more node stops.
 
-use gossip_client::{ClusterView, Error, Health, Member, NodeStatus};
+use gossip_client::{ClusterIdentity, ClusterView, Error, Health, Member, NodeStatus};
 use gossip_common::condition::{CONNECTED, DISK_LOW};
 use serde_json::{Value, json};
 
@@ -19,9 +19,11 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     // A node without data has no id, and counts like one that is down.
     let responses = nodes.iter().filter_map(|(_, status)| status.as_ref().ok());
     let statuses: Vec<&NodeStatus> = responses.filter(|status| status.node_id != 0).collect();
-    let cluster = leader(nodes).map(|(_, leader)| &leader.cluster_id);
+    let cluster = leader(nodes).map(|(_, leader)| leader);
     let status_of = |voter: &Member| {
-        statuses.iter().find(|status| status.node_id == voter.node_id && Some(&status.cluster_id) == cluster)
+        statuses.iter().find(|status| {
+            status.node_id == voter.node_id && cluster.is_some_and(|leader| is_same_cluster(leader, status))
+        })
     };
     // A node that is stopping may still report that it is ready. The leader's gossip knows that it has left.
     let is_alive = |voter: &Member| !matches!(voter.health(), Health::Dead | Health::Left);
@@ -63,6 +65,13 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
         json: json!({ "voters": voters.len(), "healthy_voters": healthy.len(), "may_stop_one": may_stop }),
         text: format!("one more node may stop: {word} ({})", counts.join(", ")),
     }
+}
+
+fn is_same_cluster(one: &NodeStatus, other: &NodeStatus) -> bool {
+    // A node of 0.7.0 reports only the id.
+    let identity =
+        |status: &NodeStatus| status.identity.parse().unwrap_or_else(|_| ClusterIdentity::new(&status.cluster_id, 0));
+    !identity(one).differs_from(&identity(other))
 }
 
 /// A node that has not reported its connections yet reaches no other.

@@ -49,6 +49,7 @@ static TABLE: &[Rule] = &[
     row("ClusterService/Status",         AnyRole,              NO,      NO),
     row("ClusterService/Members",        AnyRole,              NO,      NO),
     row("ClusterService/ListTenants",    AllTenants(Reader),   NO,      NO),
+    row("ClusterService/Init",           AllTenants(Operator), YES,     NO),
     row("ClusterService/AddNode",        AllTenants(Operator), YES,     YES),
     row("ClusterService/RemoveNode",     AllTenants(Operator), YES,     YES),
     row("ClusterService/TransferLeader", AllTenants(Operator), YES,     YES),

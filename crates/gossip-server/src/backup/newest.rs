@@ -1,6 +1,6 @@
 //! Selects the newest of several exports from the same cluster.
 
-use super::{Head, UNKNOWN_CLUSTER, UNKNOWN_TERM};
+use super::{Head, UNKNOWN_CLUSTER, UNKNOWN_TERM, source};
 
 /// The index of the backup with the most committed entries.
 /// The result does not depend on the order of `heads`, except among backups with the same last entry.
@@ -8,12 +8,14 @@ use super::{Head, UNKNOWN_CLUSTER, UNKNOWN_TERM};
 /// # Errors
 /// There is no backup, or they are from different clusters.
 pub fn newest(heads: &[Head]) -> Result<usize, String> {
-    let mut clusters = heads.iter().map(|head| &head.cluster).filter(|cluster| *cluster != UNKNOWN_CLUSTER);
-    if let Some(first) = clusters.next()
-        && let Some(other) = clusters.find(|cluster| *cluster != first)
-    {
+    let clusters: Vec<_> = heads.iter().filter_map(source).collect();
+    let mut pairs = clusters.iter().flat_map(|first| clusters.iter().map(move |other| (first, other)));
+    if let Some((first, other)) = pairs.find(|(first, other)| first.differs_from(other)) {
         return Err(format!(
-            "the backups are from different clusters, {first} and {other}: specify backups from a single cluster"
+            "the backups are from different clusters, {} and {}: specify backups from a single cluster. The second \
+             line of each file has its cluster's identity",
+            first.name(),
+            other.name()
         ));
     }
     let (snapshots, logs): (Vec<_>, Vec<_>) = heads.iter().enumerate().partition(|(_, head)| head.term == UNKNOWN_TERM);
@@ -45,6 +47,7 @@ mod tests {
         let build = String::new();
         Head {
             cluster,
+            identity: None,
             index,
             term,
             level: 2,
@@ -77,6 +80,12 @@ mod tests {
     #[test]
     fn backups_of_different_clusters_are_rejected() {
         let other = Head { cluster: "d".into(), ..head(1, 1, 1) };
-        assert!(newest(&[head(3, 90, 500), other]).unwrap_err().contains("different clusters, c and d"));
+        assert!(newest(&[head(3, 90, 500), other]).unwrap_err().contains("different clusters, c-0 and d-0"));
+
+        let of = |identity: &str| Head { identity: Some(identity.into()), ..head(1, 1, 1) };
+        let without_identity = |fence_offset| Head { fence_offset, ..head(1, 1, 1) };
+        assert!(newest(&[of("c-0"), of("c-7"), of("c-8")]).unwrap_err().contains("c-7 and c-8"));
+        assert!(newest(&[without_identity(7), without_identity(8)]).is_err());
+        assert!(newest(&[of("c-0"), of("c-7"), without_identity(7)]).is_ok());
     }
 }

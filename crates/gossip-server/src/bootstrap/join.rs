@@ -3,7 +3,7 @@
 //! A founding member (founder) that lost its data could vote twice or lose acknowledged writes. So each data folder has
 //! a random id, its folder id. A founder does not participate until every other founder has stored that id, and peers
 //! reject a node whose id has changed. As long as one founder's folder survives, data loss on any other founder is
-//! detected. [`super::lost_disk`] covers the remaining cases.
+//! detected. [`super::witness`] covers the remaining cases.
 
 use std::time::{Duration, Instant};
 
@@ -11,31 +11,34 @@ use gossip_core::consensus::{Member, Members};
 use gossip_core::level::Level;
 use gossip_core::starts::Start;
 use gossip_proto::errors::ErrorDetail;
+use gossip_proto::identity::ClusterIdentity;
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use tonic::transport::Endpoint;
 
 use crate::cluster::fence_offset::{self, FenceOffset};
 use crate::cluster::founding::{Founding, peers_flag};
+use crate::cluster::identity::{OwnIdentity, recorded};
 use crate::config::Settings;
 use crate::log_throttle::LogThrottle;
+use crate::server::NO_DATA;
 use crate::store::{Identity, IdentityFile, clear, look};
 use crate::system::exit::Exit;
 use crate::system::os;
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
 /// The retry interval for `--join`.
-const JOIN_RETRY: Duration = Duration::from_millis(500);
+pub(super) const JOIN_RETRY: Duration = Duration::from_millis(500);
 /// The first retry interval for contacting founding members. It is short, because no client is served until all have
 /// been reached.
-const FIRST_GREETING_RETRY: Duration = Duration::from_millis(50);
-const MAX_GREETING_RETRY: Duration = Duration::from_secs(1);
+pub(super) const FIRST_GREETING_RETRY: Duration = Duration::from_millis(50);
+pub(super) const MAX_GREETING_RETRY: Duration = Duration::from_secs(1);
 /// How long a founding member with an empty folder waits for peers to report whether it had data before.
 const DATA_LOSS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the same warning is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The node warns of founding members that are still unreachable after this long.
-const WARN_AFTER: Duration = Duration::from_secs(10);
+pub(super) const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// A node's identity, and its initial member list, used until the log is read.
 #[derive(Clone, Debug)]
@@ -91,44 +94,45 @@ pub(crate) async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
 }
 
 /// Joins the cluster in place of a founder that has lost its data. Its folder is empty, or has never been used.
-pub(super) async fn await_replacement(settings: &Settings, problem: &str) -> Result<Bootstrap, Exit> {
+async fn await_replacement(settings: &Settings, problem: &str) -> Result<Bootstrap, Exit> {
     let id = &settings.id;
     tracing::warn!(
         %problem,
         "this founder has no data: it joins once it is replaced (gossipctl replace {id})"
     );
+    clear_unused_folder(settings)?;
+    join_through_seeds(settings).await
+}
+
+/// Empties the folder of a founder that has never taken part in a cluster.
+pub(super) fn clear_unused_folder(settings: &Settings) -> Result<(), Exit> {
     if look(os::folder(&settings.data))?.is_some() {
         clear(os::folder(&settings.data))?;
     }
-    join(settings, None).await
+    Ok(())
 }
 
 fn new_founder(settings: &Settings, founding: &Founding, members: &Members) -> Identity {
     let own = members.nodes.iter().find(|member| member.name == settings.id);
     let id = own.map(|own| own.id).expect("the settings were validated: --id is in --peers");
     let identity = Identity::new(founding.cluster.clone(), settings.id.clone(), id, founding.description.clone());
-    Identity { met: members.nodes.len() == 1, fence_offset: fence_offset::propose(settings.group.raise_to), ..identity }
+    Identity { met: members.nodes.len() == 1, fence_offset: fence_offset::propose(), ..identity }
 }
 
 /// The identity of a node that was added to a running cluster.
 async fn join(settings: &Settings, found: Option<Identity>) -> Result<Bootstrap, Exit> {
-    let (identity, members) = match found {
-        Some(identity) => {
-            check_name(settings, &identity)?;
-            if identity.restored && !identity.met {
-                return Err(restored_needs_peers(settings, &identity));
-            }
-            if !identity.met {
-                return Err(Exit::Config(format!(
-                    "data folder {} belongs to a founder whose cluster never bootstrapped: start it with --peers, or move the folder aside to join another cluster",
-                    settings.data.display()
-                )));
-            }
-            (identity, Vec::new())
-        }
-        None => join_through_seeds(settings).await?,
-    };
-    Ok(Bootstrap { identity, members, founding: None })
+    let Some(identity) = found else { return join_through_seeds(settings).await };
+    check_name(settings, &identity)?;
+    if identity.restored && !identity.met {
+        return Err(restored_needs_peers(settings, &identity));
+    }
+    if !identity.met {
+        return Err(Exit::Config(format!(
+            "data folder {} belongs to a founder whose cluster never bootstrapped: start it with --peers, or move the folder aside to join another cluster",
+            settings.data.display()
+        )));
+    }
+    Ok(Bootstrap { identity, members: Vec::new(), founding: None })
 }
 
 /// A restore makes a node a founder, whatever it was in the earlier cluster.
@@ -184,7 +188,7 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
 /// The identity that this node presents to peers.
 pub(crate) fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
     Local {
-        cluster: identity.cluster.clone(),
+        cluster: OwnIdentity::new(recorded(identity)),
         id: identity.id,
         name: identity.node.clone(),
         life: identity.folder_id,
@@ -302,6 +306,7 @@ pub(crate) async fn contact_founders(
     }
 
     local.fence_offset.set(offset);
+    local.cluster.learn_time(offset);
     identity_file.set_met(offset)?;
     tracing::info!(node = %identity.node, "connected to all founders");
     Ok(())
@@ -311,20 +316,14 @@ pub(crate) fn member_from_wire(member: v1::Member) -> Member {
     Member { id: member.node_id, name: member.node, address: member.address, voter: member.voter }
 }
 
-async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
+async fn join_through_seeds(settings: &Settings) -> Result<Bootstrap, Exit> {
     let mut throttle = LogThrottle::every(LOG_INTERVAL);
     loop {
         for seed in &settings.cluster.seeds {
             match request_join(settings, seed).await {
-                Ok(response) => {
-                    let cluster = response.cluster_id;
-                    let id = response.node_id;
-                    let identity = Identity::new(cluster, settings.id.clone(), id, String::new());
-                    let identity = Identity { fence_offset: response.fence_offset, ..identity };
-                    return Ok((identity, response.members.into_iter().map(member_from_wire).collect()));
-                }
-                Err((problem, true)) => return Err(Exit::Config(problem)),
-                Err((problem, false)) => {
+                Ok(bootstrap) => return Ok(bootstrap),
+                Err(NotJoined { problem, is_fatal: true, .. }) => return Err(Exit::Config(problem)),
+                Err(NotJoined { problem, .. }) => {
                     if throttle.is_new(seed, &problem) {
                         tracing::warn!(seed, %problem, "--join: waiting to be admitted");
                     }
@@ -335,22 +334,44 @@ async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member
     }
 }
 
-/// Sends one join request. On failure, the boolean indicates whether the error is permanent.
-async fn request_join(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (String, bool)> {
-    let transient = |problem: String| (problem, false);
-    let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| transient(e.to_string()))?;
+/// Why a join request has failed.
+pub(super) struct NotJoined {
+    pub(super) problem: String,
+    pub(super) is_fatal: bool,
+    /// Whether the response came from a node of an existing cluster.
+    pub(super) is_from_cluster: bool,
+}
+
+/// Sends one join request.
+pub(super) async fn request_join(settings: &Settings, seed: &str) -> Result<Bootstrap, NotJoined> {
+    let unreached = |problem: String| NotJoined { problem, is_fatal: false, is_from_cluster: false };
+    let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| unreached(e.to_string()))?;
     let endpoint = endpoint.connect_timeout(gossip_tls::CONNECT_TIMEOUT).timeout(Duration::from_secs(4));
-    let channel = settings.auth.dialer().connect(&endpoint).await.map_err(|e| transient(root_cause(&e).0))?;
+    let channel = settings.auth.dialer().connect(&endpoint).await.map_err(|e| unreached(root_cause(&e).0))?;
     let node = settings.id.clone();
     let address = settings.address.clone();
     let level = Level::NEWEST.0;
     let request = v1::JoinRequest { node, address, level };
-    let response = ClusterServiceClient::new(channel).join(request).await;
-    response.map(tonic::Response::into_inner).map_err(|status| {
-        let detail = ErrorDetail::from_status(&status);
-        // A founding member that lost its data keeps retrying until an operator has replaced it.
-        let lost = detail.reason == "NODE_REPLACED" && settings.cluster.founders.is_none();
-        let is_fatal = lost || detail.reason == "LEVEL_UNKNOWN";
-        (detail.message, is_fatal)
-    })
+
+    let status = match ClusterServiceClient::new(channel).join(request).await {
+        Ok(response) => return Ok(joined(settings, response.into_inner())),
+        Err(status) => status,
+    };
+    let detail = ErrorDetail::from_status(&status);
+    // A founding member that lost its data keeps retrying until an operator has replaced it.
+    let lost = detail.reason == "NODE_REPLACED" && settings.cluster.founders.is_none();
+    let is_fatal = lost || detail.reason == "LEVEL_UNKNOWN";
+    let is_from_node = gossip_proto::errors::reason(&detail.reason).is_some();
+    let is_from_cluster = is_from_node && !detail.metadata.contains_key(NO_DATA);
+    Err(NotJoined { problem: detail.message, is_fatal, is_from_cluster })
+}
+
+fn joined(settings: &Settings, response: v1::JoinResponse) -> Bootstrap {
+    let v1::JoinResponse { node_id, cluster_id, members, fence_offset, identity } = response;
+    // A node of 0.7.0 sends no identity. Its fence offset is the time.
+    let ClusterIdentity { time, origin, .. } = identity.parse().unwrap_or_default();
+    let time = if fence_offset == 0 { time } else { 0 };
+    let identity = Identity::new(cluster_id, settings.id.clone(), node_id, String::new());
+    let identity = Identity { fence_offset, time, origin, ..identity };
+    Bootstrap { identity, members: members.into_iter().map(member_from_wire).collect(), founding: None }
 }

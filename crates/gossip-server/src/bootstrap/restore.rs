@@ -10,7 +10,7 @@ use gossip_core::consensus::{Member, Members};
 use gossip_core::mutants::Planted;
 use gossip_storage::{DataDir, Disk, Identity, check_room, clear, look};
 
-use crate::backup::{Backup, UNKNOWN_CLUSTER, newest, summary};
+use crate::backup::{Backup, UNKNOWN_CLUSTER, newest, source, summary};
 use crate::cluster::founding::Founding;
 use crate::config::{Restore, check_node_name, founders};
 use crate::system::exit::Exit;
@@ -81,15 +81,17 @@ impl Target {
     pub fn write(self, backup: Backup, file: &Path, times: Option<u64>) -> Result<(), Exit> {
         let Target { dir, members, own, earlier } = self;
         let is_first = members.nodes.iter().all(|member| member.id >= own.id);
-        // A restored cluster has no fence offset, so its own fences must exceed the original's sums.
+        // A restored cluster begins without a fence offset, so its own fences must exceed the original's sums.
         let highest_fence = backup.head.index.saturating_add(backup.head.fence_offset);
         let index = is_first.then(|| first_index(highest_fence, times, SystemTime::now())).transpose()?;
+        let origin = source(&backup.head).map(|cluster| cluster.first_cluster().name());
         let founding = Founding::after(&members, backup, index);
         let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
         check_room(dir.clone(), founding.record.data.len() as u64)?;
 
         let alone = members.nodes.len() == 1;
         let identity = Identity::restored(founding.cluster, own.name.clone(), own.id, founding.description, alone);
+        let identity = Identity { origin, ..identity };
         let identity = match earlier {
             // Other founding members may already have recorded this folder, so it keeps its identity.
             Some(found) if found.stored && found.cluster == identity.cluster => found,

@@ -3,15 +3,14 @@
 //! Fences and log indexes start near zero in every new cluster, but a database remembers the fences of earlier ones.
 //! So the founders agree on the current time in microseconds when they first reach each other,
 //! and tell it to every node that joins. No cluster appends a million entries per second,
-//! so a new cluster's offset exceeds every sum of an earlier one. The state machine does not know the offset.
+//! so a new cluster's offset exceeds every sum of an earlier one. The state machine does not know this offset, but
+//! records how far the leaders have [raised](gossip_core::coordination::OffsetRises) it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use gossip_core::level::Level;
-
-/// The offset as this node knows it: a copy of the one in its identity file.
+/// The offset with which the cluster was founded: a copy of the one in its identity file.
 /// A founder's proposal is replaced by the agreed value before the founder takes part in the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct FenceOffset(Arc<AtomicU64>);
@@ -29,20 +28,31 @@ impl FenceOffset {
         self.0.store(offset, Ordering::Relaxed);
     }
 
-    /// The shard's own fence, from a fence that may include the offset.
+    /// The whole offset of a grant with this rise.
+    pub(crate) fn with_rise(&self, rise: u64) -> u64 {
+        self.get().saturating_add(rise)
+    }
+
+    /// The rise that would bring the offset to the current time.
+    pub(crate) fn clock(&self) -> u64 {
+        propose().saturating_sub(self.get())
+    }
+
+    /// The fence as the state machine accepts it, from one that may include the offset.
     pub(crate) fn remove_from(&self, fence: u64) -> u64 {
         fence.checked_sub(self.get()).filter(|own| *own > 0).unwrap_or(fence)
     }
 }
 
-/// A new founder's proposal. A cluster that is held at an older level has no offset, because older builds may join it.
-pub(crate) fn propose(raise_to: Level) -> u64 {
+/// A new founder's proposal: the current time.
+pub(crate) fn propose() -> u64 {
     let micros = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
-    if raise_to < Level::QUOTAS_AND_POOLS { 0 } else { u64::try_from(micros).unwrap_or(0) }
+    u64::try_from(micros).unwrap_or(0)
 }
 
 /// Combines two proposals. The result is the same in any order, and if either is already a result.
-/// The highest wins, so one correct clock is enough. A held founder may propose 0, and then no node uses an offset.
+/// The highest wins, so one correct clock is enough. A restored founder proposes 0, and so does one of
+/// 0.7.0 that is held below level 3. No node then uses an offset.
 pub(crate) fn agree(one: u64, other: u64) -> u64 {
     if one.min(other) == 0 { 0 } else { one.max(other) }
 }

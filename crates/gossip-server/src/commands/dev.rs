@@ -38,6 +38,7 @@ pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>) -> 
     // Bypass clap, because the environment may contain settings for a real node.
     let flags = NodeArgs::alone("dev", listen, folder);
     let mut settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
+    settings.is_dev = true;
     settings.http = Some(HttpListen::Socket(Arc::new(http_socket)));
     telemetry::start_logs("warn", LogFormat::Text).map_err(|e| Exit::Config(e.to_string()))?;
 

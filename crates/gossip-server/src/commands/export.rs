@@ -13,9 +13,10 @@ use gossip_core::mutants::Planted;
 use gossip_core::record::Loss;
 use gossip_storage::{Salvaged, salvage_with};
 
-use crate::backup::{Draft, UNKNOWN_CLUSTER, UNKNOWN_TERM, summary};
+use crate::backup::{Draft, UNKNOWN_TERM, summary};
 use crate::bootstrap::restore::ownership_warning;
 use crate::cluster::founding::Founding;
+use crate::cluster::identity::recorded;
 use crate::system::exit::Exit;
 
 /// Writes a backup from a stopped node's folder.
@@ -53,9 +54,9 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
         }
     };
 
-    let cluster = identity.as_ref().map_or(UNKNOWN_CLUSTER, |identity| &identity.cluster);
+    let cluster = identity.as_ref().map(recorded);
     let fence_offset = identity.as_ref().map_or(0, |identity| identity.fence_offset);
-    let mut backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.with_fence_offset(fence_offset).encode();
+    let mut backup = Draft::take(cluster, fence_offset, &group).map_err(Exit::Fatal)?.encode();
     if !is_term_known {
         backup.head.term = UNKNOWN_TERM;
     }

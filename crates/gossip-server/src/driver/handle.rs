@@ -75,6 +75,8 @@ pub struct ReadAnswer {
     pub applied: u64,
     /// The lease clock at that index.
     pub lease_clock_ms: u64,
+    /// The latest rise of the fence offset.
+    pub offset_rise: u64,
     /// The memory reserved for the response.
     pub(crate) room: Reserved,
 }
@@ -200,10 +202,10 @@ impl Handle {
             .await
     }
 
-    /// Takes a backup of the local state, labelled with `cluster`. `None` if consensus has stopped.
-    pub async fn backup(&self, cluster: &str) -> Option<Result<Draft, String>> {
+    /// Takes a backup of the local state. `None` if consensus has stopped.
+    pub async fn backup(&self) -> Option<Result<Draft, String>> {
         let (reply, answer) = oneshot::channel();
-        self.send(Event::Backup(cluster.to_owned(), reply));
+        self.send(Event::Backup(reply));
         answer.await.ok()
     }
 

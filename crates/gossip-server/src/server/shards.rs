@@ -92,7 +92,8 @@ impl ShardService for Shards {
         let info = convert::read_info(&read, request.consistency);
         match read.view {
             View::Shard(shard) => {
-                Ok(read_response(&read.room, v1::GetShardResponse { shard: Some(wire_shard(shard)), read: Some(info) }))
+                let shard = Some(wire_shard(shard, &self.0.fence_offset));
+                Ok(read_response(&read.room, v1::GetShardResponse { shard, read: Some(info) }))
             }
             other => Err(unexpected_response(&other)),
         }
@@ -115,8 +116,8 @@ impl ShardService for Shards {
         match read.view {
             View::Shards { shards, more } => {
                 let next = shards.last().filter(|_| more).map(|shard| shard.shard.to_string()).unwrap_or_default();
-                let shards = shards.into_iter().map(wire_shard).collect();
-                let fence_offset = self.0.fence_offset.get();
+                let shards = shards.into_iter().map(|shard| wire_shard(shard, &self.0.fence_offset)).collect();
+                let fence_offset = self.0.fence_offset.with_rise(read.offset_rise);
                 Ok(read_response(&read.room, v1::ListShardsResponse { shards, next, read: Some(info), fence_offset }))
             }
             other => Err(unexpected_response(&other)),

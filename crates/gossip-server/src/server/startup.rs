@@ -1,17 +1,19 @@
-//! Serves requests while the node loads its data folder, and passes them to the real services afterwards.
+//! Serves requests while the node waits for a witness or loads its data folder, and passes them to the real services
+//! afterwards.
 //!
-//! A small state loads in milliseconds, so early requests just wait. If loading takes longer,
-//! the node responds to status and health checks, and directs other callers to another node.
+//! A small state loads in milliseconds, so early requests just wait. If the start takes longer, the node responds to
+//! status and health checks and to `Init`, and directs other callers to another node.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use gossip_common::condition::NEEDS_INIT;
 use gossip_common::memory::SMALL;
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
@@ -22,12 +24,22 @@ use tonic_prost::ProstCodec;
 use tower::{Service, service_fn};
 
 use super::AuthMiddleware;
-use crate::auth::authenticate;
+use crate::auth::{AuthContext, audit, authenticate};
+use crate::cluster::identity::{OwnIdentity, recorded};
 use crate::network::accept::ConnectionInfo;
 use crate::store::Identity;
 
 /// For this long after startup, requests wait for loading to finish.
 const MAX_WAIT: Duration = Duration::from_millis(250);
+
+/// Error metadata: the node is a founder without data, and so belongs to no cluster yet.
+pub(crate) const NO_DATA: &str = "no-data";
+
+/// A call of `Init`. It gets the reason for a refusal.
+#[derive(Debug)]
+pub(crate) struct InitRequest {
+    pub(crate) verdict: oneshot::Sender<Result<(), String>>,
+}
 
 /// The outermost service. Clones share their state.
 #[derive(Clone, Debug)]
@@ -38,8 +50,12 @@ struct Inner {
     services: SetOnce<AuthMiddleware<Routes>>,
     health: Routes,
     name: String,
-    /// Not set while a founder without data looks for its cluster.
-    identity: OnceLock<Identity>,
+    /// Not set while a founder without data waits for its witness.
+    identity: OnceLock<(Identity, OwnIdentity)>,
+    /// Set on a lone founder without data. The queue closes when it stops waiting.
+    init: OnceLock<mpsc::Sender<InitRequest>>,
+    /// The last node that has greeted this one as a member, and when.
+    greeting: Mutex<Option<(String, Instant)>>,
     started: Instant,
 }
 
@@ -52,13 +68,27 @@ impl Startup {
             health,
             name,
             identity: OnceLock::new(),
+            init: OnceLock::new(),
+            greeting: Mutex::default(),
             started: Instant::now(),
         }))
     }
 
     /// Adds the node's ids to its status.
     pub fn identify(&self, identity: &Identity) {
-        self.0.identity.get_or_init(|| identity.clone());
+        self.0.identity.get_or_init(|| (identity.clone(), OwnIdentity::new(recorded(identity))));
+    }
+
+    /// Reports that the node needs `gossipctl init`, until the returned queue of those calls is dropped.
+    pub(crate) fn await_init(&self) -> mpsc::Receiver<InitRequest> {
+        let (sender, requests) = mpsc::channel(1);
+        assert!(self.0.init.set(sender).is_ok(), "a node waits only once");
+        requests
+    }
+
+    /// The last node that has greeted this one while it waited for `Init`, and when.
+    pub(crate) fn last_greeting(&self) -> Option<(String, Instant)> {
+        self.0.greeting.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Passes all further requests to `services`, also on connections that are already open.
@@ -72,40 +102,120 @@ impl Inner {
         if let Ok(services) = timeout_at(self.started + MAX_WAIT, self.services.wait()).await {
             return services.clone().call(request).await;
         }
-        let message = match self.identity.get() {
-            Some(_) => format!("{} is loading its data", self.name),
-            None => format!("{} has no data, and is looking for its cluster at its --join addresses", self.name),
-        };
-        Ok(match request.uri().path() {
-            path if path.starts_with("/grpc.health.v1.Health/") => return self.health.clone().call(request).await,
-            "/gossip.v1.ClusterService/Status" => self.status(request).await.unwrap_or_else(Status::into_http),
-            // A peer treats an error with a reason code as a rejection, and would back off for seconds.
-            path if path.starts_with("/gossip.v1.PeerService/") => Status::unavailable(message).into_http(),
-            _ => ErrorDetail::new("NOT_LEADER", message).into_status().into_http(),
-        })
+        if request.uri().path().starts_with("/grpc.health.v1.Health/") {
+            return self.health.clone().call(request).await;
+        }
+        Ok(self.respond(request).await.unwrap_or_else(Status::into_http))
     }
 
-    async fn status(&self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+    async fn respond(&self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+        let init = self.init.get().filter(|init| !init.is_closed());
+        match (request.uri().path(), init) {
+            ("/gossip.v1.ClusterService/Status", _) => {
+                self.admit(&mut request)?;
+                let mut response = unary(request, |v1::StatusRequest {}| Ok(self.status(init.is_some()))).await;
+                if let Some((_, cluster)) = self.identity.get() {
+                    cluster.add_to(response.headers_mut());
+                }
+                Ok(response)
+            }
+            ("/gossip.v1.ClusterService/Init", Some(init)) => {
+                let auth = self.admit(&mut request)?;
+                let outcome = self.init(init).await;
+                audit::completed(&auth, "init", audit::Resource::default(), outcome.as_ref().err());
+                let response = outcome?;
+                Ok(unary(request, |v1::InitRequest {}| Ok(response)).await)
+            }
+            ("/gossip.v1.PeerService/Greet", Some(_)) => {
+                self.admit(&mut request)?;
+                Ok(unary(request, |greeting| self.note_greeting(greeting)).await)
+            }
+            // A peer treats an error with a reason code as a rejection, and would back off for seconds.
+            (path, _) if path.starts_with("/gossip.v1.PeerService/") => {
+                Err(Status::unavailable(self.not_serving().message))
+            }
+            _ => Err(self.not_serving().into_status()),
+        }
+    }
+
+    fn admit(&self, request: &mut Request<Body>) -> Result<AuthContext, Status> {
         let connection = request.extensions().get::<ConnectionInfo>().cloned();
         let connection = connection.ok_or_else(|| Status::unavailable("the request has no connection"))?;
         // The members are not known yet, so forwarded requests are not accepted.
-        authenticate(&connection.caller, &mut request, &|_| false)?;
-        let identity = self.identity.get();
+        authenticate(&connection.caller, request, &|_| false)?;
+        if let Some((_, cluster)) = self.identity.get() {
+            cluster.check(request.headers_mut())?;
+        }
+        Ok(AuthContext::of(request.extensions()))
+    }
+
+    fn not_serving(&self) -> ErrorDetail {
+        let name = &self.name;
+        let problem = match (self.identity.get(), self.init.get()) {
+            (Some(_), _) => return ErrorDetail::new("NOT_LEADER", format!("{name} is loading its data")),
+            (None, Some(_)) => format!("{name} {NEEDS_INIT}"),
+            (None, None) => format!("{name} has no data, and waits for the other founders, or until it is replaced"),
+        };
+        ErrorDetail::new("NOT_LEADER", problem).with(NO_DATA, true)
+    }
+
+    fn status(&self, awaits_init: bool) -> v1::StatusResponse {
         let status = v1::StatusResponse {
             node: self.name.clone(),
-            node_id: identity.map_or(0, |identity| identity.id),
-            cluster_id: identity.map(|identity| identity.cluster.clone()).unwrap_or_default(),
             build: crate::build(),
-            level: identity.map_or(0, |identity| identity.level().0),
             uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             loading: true,
+            awaits_init,
             ..v1::StatusResponse::default()
         };
-        let respond = service_fn(|_: tonic::Request<v1::StatusRequest>| {
-            std::future::ready(Ok(tonic::Response::new(status.clone())))
-        });
-        Ok(Grpc::new(ProstCodec::default()).max_decoding_message_size(SMALL).unary(respond, request).await)
+        let Some((folder, cluster)) = self.identity.get() else { return status };
+        v1::StatusResponse {
+            node_id: folder.id,
+            level: folder.level().0,
+            cluster_id: folder.cluster.clone(),
+            identity: cluster.get().to_string(),
+            ..status
+        }
     }
+
+    /// Succeeds once the new cluster's first state is durable.
+    async fn init(&self, init: &mpsc::Sender<InitRequest>) -> Result<v1::InitResponse, Status> {
+        let (verdict, decided) = oneshot::channel();
+        // If the node stops waiting first, this drops `verdict`. A retry then finds that the node has data.
+        let _ = init.send(InitRequest { verdict }).await;
+        let verdict = decided.await.map_err(|_| self.not_serving().into_status())?;
+        verdict.map_err(|problem| ErrorDetail::new("NODE_REPLACED", problem).into_status())?;
+
+        self.services.wait().await;
+        Ok(v1::InitResponse { changed: true })
+    }
+
+    fn note_greeting(&self, greeting: v1::GreetRequest) -> Result<v1::GreetResponse, Status> {
+        // A founder that only looks for its fellow founders has no cluster yet.
+        if let Some(hello) = greeting.hello.filter(|_| !greeting.look) {
+            let mut last = self.greeting.lock().unwrap_or_else(PoisonError::into_inner);
+            if last.is_none() {
+                tracing::warn!(
+                    "{} expects a member of its cluster here: this node has probably lost its disk",
+                    hello.from_name.escape_debug()
+                );
+            }
+            *last = Some((hello.from_name, Instant::now()));
+        }
+        Err(Status::unavailable(self.not_serving().message))
+    }
+}
+
+/// Decodes a small unary request, and encodes the response of `handle`.
+async fn unary<Q, R>(request: Request<Body>, handle: impl Fn(Q) -> Result<R, Status> + Send + Sync) -> Response<Body>
+where
+    Q: prost::Message + Default + 'static,
+    R: prost::Message + 'static,
+{
+    let respond = service_fn(|request: tonic::Request<Q>| {
+        std::future::ready(handle(request.into_inner()).map(tonic::Response::new))
+    });
+    Grpc::new(ProstCodec::default()).max_decoding_message_size(SMALL).unary(respond, request).await
 }
 
 impl Service<Request<Body>> for Startup {

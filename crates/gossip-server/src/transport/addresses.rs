@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use gossip_core::consensus::{Member, NodeId};
+use gossip_proto::identity::ClusterIdentity;
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use gossip_tls::Dialer;
@@ -102,11 +103,12 @@ impl Addresses {
 /// The node is unreachable, or belongs to another cluster.
 pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> {
     let status = status_at(address, &local.auth.dialer()).await?;
-    if status.cluster_id == local.cluster {
-        Ok(status.node_id)
-    } else {
-        Err(format!("this address belongs to {} of cluster {}", status.node, status.cluster_id))
+    // A node of 0.7.0 reports only the id.
+    let cluster = status.identity.parse().unwrap_or_else(|_| ClusterIdentity::new(&status.cluster_id, 0));
+    if cluster.differs_from(local.cluster.get()) {
+        return Err(format!("this address belongs to {} of cluster {}", status.node, cluster.name()));
     }
+    Ok(status.node_id)
 }
 
 /// Returns the status of the node at an address.

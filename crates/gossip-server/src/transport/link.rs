@@ -18,7 +18,7 @@ use crate::store::IdentityFile;
 
 /// The first delay before reconnecting. It doubles on each attempt, up to [`SLOWEST_RETRY`].
 const FIRST_RETRY: Duration = Duration::from_millis(30);
-const SLOWEST_RETRY: Duration = Duration::from_millis(500);
+pub(crate) const SLOWEST_RETRY: Duration = Duration::from_millis(500);
 /// The retry interval after a rejection, which needs an operator to fix.
 const REJECTED_RETRY: Duration = Duration::from_secs(5);
 

@@ -6,6 +6,7 @@ use std::time::Instant;
 use gossip_core::mutants::Mutant;
 use gossip_core::starts::Start;
 use gossip_proto::errors::{ErrorDetail, broken};
+use gossip_proto::identity::ClusterIdentity;
 use gossip_proto::v1;
 use tonic::Status;
 
@@ -109,7 +110,7 @@ impl Roster {
         }
     }
 
-    /// Rejects a node of another cluster with the same id. Nothing is recorded about the caller yet.
+    /// Rejects a node that is no member, although its identity may match. Nothing is recorded about the caller yet.
     fn check_newcomer(&self, hello: &v1::PeerHello) -> Result<(), Status> {
         let members = self.core.members().borrow().clone();
         let is_founded = *self.identity_file.met().borrow();
@@ -118,14 +119,11 @@ impl Roster {
         // A voter that knows another folder is right, and so is any node until the first snapshot has arrived.
         let is_trusted = members.nodes.is_empty() || is_voter(&members, hello.from);
         let knows_other_folder = !is_trusted && ![0, self.local.life].contains(&standing.receiver_life);
-        let offsets = [standing.fence_offset, self.local.fence_offset.get()];
-        let has_other_offset = is_founded && !offsets.contains(&0) && offsets[0] != offsets[1];
 
-        // No other node has recorded this folder. So it may be the one that is wrong, and yields to a majority.
-        let is_unconfirmed = !is_founded || members.next_id == 2;
+        // A founder that has not reached the others may have lost its disk, and yields to a majority.
         let name = &hello.from_name;
         let own = &self.local.name;
-        if is_unconfirmed && knows_other_folder && standing.is_ready {
+        if !is_founded && knows_other_folder && standing.is_ready {
             let problem = format!(
                 "{name} has a leader, and has seen {own} with a different data folder: the writes it acknowledged are lost. {}",
                 recovery_hint(own)
@@ -135,9 +133,9 @@ impl Roster {
 
         let is_unknown = !self.is_known(hello.from) && *self.core.ready().borrow();
         let has_other_name = members.nodes.iter().any(|member| member.id == hello.from && member.name != *name);
-        let problem = if knows_other_folder || has_other_offset {
+        let problem = if knows_other_folder {
             format!(
-                "{name} and {own} belong to different clusters that were founded alike. Either {name} is left over from an earlier cluster, or {own} has lost its disk and founded a new one. Stop the wrong one, and keep its folder"
+                "{name} and {own} belong to different clusters that were founded alike. Either {name} is left over from an earlier cluster, or {own} has lost its disk. Stop the wrong one, and keep its folder"
             )
         } else if is_unknown || has_other_name {
             format!(
@@ -157,13 +155,23 @@ impl Roster {
 
     fn check_cluster(&self, hello: &v1::PeerHello) -> Result<(), Status> {
         let Local { cluster, id, name, founding, .. } = &self.local;
-        if hello.cluster_id == *cluster && hello.to == *id && hello.life != 0 && hello.from != *id {
+        let own = cluster.get();
+        let standing = hello.standing.filter(|_| !self.local.planted.is(Mutant::OutsiderBelieved)).unwrap_or_default();
+        let callers = ClusterIdentity::new(&hello.cluster_id, standing.fence_offset);
+        if !callers.differs_from(own) && hello.to == *id && hello.life != 0 && hello.from != *id {
             return Ok(());
         }
         let mut problem = format!(
-            "{} (node {} of cluster {}) expected node {}, but this is {name}, node {id} of cluster {cluster}",
-            hello.from_name, hello.from, hello.cluster_id, hello.to
+            "{} (node {} of cluster {}) expected node {}, but this is {name}, node {id} of cluster {}",
+            hello.from_name,
+            hello.from,
+            callers.name(),
+            hello.to,
+            own.name()
         );
+        if callers.id == own.id && callers.differs_from(own) {
+            problem += ". The two belong to different clusters that were founded alike: stop the wrong one, and keep its folder";
+        }
         if !hello.founding.is_empty() && !founding.is_empty() && hello.founding != *founding {
             problem = format!(
                 "{} and {name} were not founded with the same flags: {} has {}; {name} has {founding}",

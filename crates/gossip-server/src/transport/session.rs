@@ -125,7 +125,7 @@ impl<'a> Session<'a> {
         let identity = self.identity_file.identity();
         let standing = v1::PeerStanding {
             receiver_life: identity.peer_folders.get(&self.peer.id).copied().unwrap_or_default(),
-            fence_offset: if identity.met { identity.fence_offset } else { 0 },
+            fence_offset: self.local.cluster.get().time,
             is_ready: *self.core.ready().borrow(),
         };
         v1::PeerHello { standing: Some(standing), ..self.local.hello(self.peer.id) }

@@ -1,10 +1,11 @@
-//! The fence offset: every node of a cluster has the same one, and a new cluster has a higher one.
+//! The fence offset: every node of a cluster has the same one, and a new cluster or leader has a higher one.
 
+use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, OpId, Options};
+use gossip_client::{Client, Consistency, LeaseOptions, LeaseRef, OpId, Options};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -25,7 +26,8 @@ async fn offsets(cluster: &Cluster) -> Vec<u64> {
 
 #[tokio::test]
 async fn founders_new_members_and_restarted_nodes_have_the_same_offset() {
-    let mut cluster = Cluster::start(3, &[]).await;
+    // At this level, no leader raises the offset.
+    let mut cluster = Cluster::start(3, &["--hold-level=4"]).await;
     cluster.prepare(1).await;
     let offset = offsets(&cluster).await[0];
     assert!((1 << 50..1 << 53).contains(&offset), "{offset}");
@@ -48,11 +50,54 @@ async fn founders_new_members_and_restarted_nodes_have_the_same_offset() {
 }
 
 #[tokio::test]
-async fn no_node_has_an_offset_if_one_founder_is_at_an_older_level() {
-    let hold = |name: &str| if name == "n2" { vec!["--hold-level".into(), "2".into()] } else { Vec::new() };
-    let cluster = Cluster::start_as(3, &[], None, hold).await;
+async fn a_grant_keeps_its_storage_fence_when_a_new_leader_raises_the_offset() {
+    let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
-    assert_eq!(offsets(&cluster).await, [0; 3]);
+    let client = cluster.client.clone();
+    let acquire = async |op| client.acquire(op, RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();
+    let first_op = OpId::random();
+    let first = acquire(first_op).await;
+    client.release(OpId::random(), RUN, &first.lease).await.unwrap();
+    let second = acquire(OpId::random()).await;
+    let lock = client.lock_with("nightly", "w", LeaseOptions::lease(LEASE)).await.unwrap();
+
+    cluster.nodes[0].restart_with(&[]);
+    assert_eq!(client.storage_fence(&acquire(first_op).await), client.storage_fence(&first));
+    let locks = client.list_locks(None, 0, Consistency::Linearizable).await.unwrap();
+    assert_eq!(locks.value.items[0].storage_fence, lock.fence());
+
+    let lease = LeaseRef { fence: client.storage_fence(&second), ..second.lease.clone() };
+    client.release(OpId::random(), RUN, &lease).await.unwrap();
+    assert!(acquire(OpId::random()).await.fence_offset > second.fence_offset);
+}
+
+#[tokio::test]
+async fn fences_rise_after_all_folders_were_reverted() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    cluster.settled().await;
+    let folders = ["n1", "n2", "n3"].map(|name| cluster.folder.path().join(name));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for folder in &folders {
+        assert!(
+            Command::new("cp").arg("-a").arg(folder).arg(folder.with_extension("copy")).status().unwrap().success()
+        );
+    }
+
+    cluster.nodes.iter_mut().for_each(Node::start);
+    let mut forgotten = 0;
+    for _ in 0..3 {
+        let lock = cluster.client.lock("nightly").await.unwrap();
+        forgotten = lock.fence();
+        lock.release().await.unwrap();
+    }
+
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for folder in &folders {
+        fs::remove_dir_all(folder).unwrap();
+        fs::rename(folder.with_extension("copy"), folder).unwrap();
+    }
+    cluster.nodes.iter_mut().for_each(Node::start);
+    assert!(cluster.client.lock("nightly").await.unwrap().fence() > forgotten);
 }
 
 #[tokio::test]
@@ -69,7 +114,7 @@ async fn a_write_accepts_the_fence_with_or_without_the_offset_but_no_other() {
 }
 
 #[tokio::test]
-async fn dev_keeps_its_runs_and_its_offset_in_a_data_folder() {
+async fn dev_keeps_its_runs_in_a_data_folder() {
     let folder = tempfile::tempdir().unwrap();
     let mut offsets = Vec::new();
     for is_first in [true, false] {
@@ -88,5 +133,5 @@ async fn dev_keeps_its_runs_and_its_offset_in_a_data_folder() {
         assert_eq!(created.err().map(|error| error.reason), (!is_first).then(|| "RUN_EXISTS".into()));
         offsets.push(client.fence_offset());
     }
-    assert!(offsets[0] > 0 && offsets[0] == offsets[1], "{offsets:?}");
+    assert!(offsets[0] > 0 && offsets[0] <= offsets[1], "{offsets:?}");
 }

@@ -54,7 +54,7 @@ async fn founders_with_different_flags_reject_each_other() {
     cluster.prepare(6).await;
 }
 
-/// The same flags produce the same cluster id.
+/// The same flags produce the same cluster id, but another identity.
 #[tokio::test]
 async fn a_folder_of_an_earlier_cluster_stops_no_other_node() {
     let mut cluster = Cluster::start(3, &[]).await;
@@ -74,12 +74,14 @@ async fn a_folder_of_an_earlier_cluster_stops_no_other_node() {
     cluster.nodes[2].start();
     until("each side to refuse the other", async || {
         let log = cluster.nodes[2].log();
-        ["n1 has seen n3", "n2 has seen n3", "n3 has seen n1", "n3 has seen n2"].iter().all(|words| log.contains(words))
+        let is_logged =
+            |words: &str| log.lines().any(|line| line.contains(words) && line.contains("different clusters"));
+        ["this is n1", "this is n2", "expected node 3"].into_iter().all(is_logged)
     })
     .await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(!cluster.nodes[..2].iter_mut().any(Node::has_ended), "{}", cluster.nodes[0].log());
-    assert!(!retried(async || cluster.at(2).status().await).await.unwrap().ready);
+    assert_eq!(retried(async || cluster.at(2).status().await).await.unwrap_err().reason, "CLUSTER_MISMATCH");
     cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap();
 }
 

@@ -91,6 +91,7 @@ async fn bootstrap_level_change_and_join_survive_repeated_kills() {
 async fn the_level_change_survives_a_kill_at_each_file_that_it_writes() {
     for created in ["identity.new", "journal", "journal/*"] {
         let mut cluster = Cluster::spawn(free_addresses(1), &["--hold-level", "0"], None, |_| Vec::new());
+        cluster.nodes[0].init();
         cluster.prepare(100).await;
         let address = cluster.nodes.remove(0).address.clone();
         let data = cluster.folder.path().join("n1");

@@ -105,6 +105,7 @@ impl Setup {
             certs.flags(name).into_iter().chain(metrics).collect()
         };
         let cluster = Cluster::spawn(free_addresses(count), &flags, certs.tls("operator").into(), own);
+        cluster.client.init().await.unwrap();
         cluster.prepare(1).await;
         Setup { cluster, certs, metrics }
     }

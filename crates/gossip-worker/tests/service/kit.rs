@@ -56,6 +56,9 @@ impl Cluster {
         own: impl Fn(&str) -> Vec<String>,
     ) -> Self {
         let cluster = Cluster::spawn(free_addresses(count), flags, tls.into(), own);
+        if count == 1 {
+            cluster.client.init().await.unwrap();
+        }
         cluster.ready().await;
         cluster
     }
@@ -83,6 +86,12 @@ impl Cluster {
         let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
         let client = Client::lazy_tls(addresses, options, tls).unwrap();
         Cluster { nodes, client, folder }
+    }
+
+    /// Replaces the plaintext client with one that has no cluster yet.
+    pub(crate) fn reconnect(&mut self) -> &Client {
+        self.client = Client::lazy(self.client.endpoints().to_vec(), self.client.options().clone()).unwrap();
+        &self.client
     }
 
     /// Like `start`, with a limit on each node's file descriptors.

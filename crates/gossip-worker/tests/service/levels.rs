@@ -40,9 +40,9 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         cluster.ready().await;
     }
     for index in 0..3 {
-        until("the new level", async || level(&cluster, index).await == Some(4)).await;
+        until("the new level", async || level(&cluster, index).await == Some(5)).await;
         let name = &cluster.nodes[index].name;
-        until("the level in the data folder", async || format(&cluster, name) == "\"format\": 6,").await;
+        until("the level in the data folder", async || format(&cluster, name) == "\"format\": 7,").await;
     }
     let leader = cluster.leader().await;
     let leader = retried(async || cluster.at(leader).status().await).await.unwrap();
@@ -52,7 +52,7 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
     for index in 0..3 {
         cluster.nodes[index].start();
         until("the status", async || cluster.at(index).status().await.is_ok_and(|status| !status.loading)).await;
-        assert_eq!(level(&cluster, index).await, Some(4));
+        assert_eq!(level(&cluster, index).await, Some(5));
         cluster.nodes[index].kill();
     }
     for index in 0..3 {
@@ -63,13 +63,13 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         cluster.nodes[index] = Node::new(cluster.folder.path(), &name, &address, &how);
     }
     cluster.ready().await;
-    assert_eq!(level(&cluster, 1).await, Some(4));
+    assert_eq!(level(&cluster, 1).await, Some(5));
 }
 
 #[tokio::test]
 async fn a_build_that_does_not_support_the_level_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
-    until("the new level", async || level(&cluster, 0).await == Some(4)).await;
+    until("the new level", async || level(&cluster, 0).await == Some(5)).await;
     cluster.client.add_node("n2", "127.0.0.1:9").await.unwrap();
     let node = format!("http://{}", cluster.nodes[0].address);
     let cluster_id = retried(async || cluster.at(0).status().await).await.unwrap().cluster_id;
@@ -87,11 +87,11 @@ async fn a_build_that_does_not_support_the_level_is_rejected() {
     let refused = ErrorDetail::from_status(&greet(2).await.unwrap_err());
     assert_eq!(refused.reason, "LEVEL_UNKNOWN");
     assert!(
-        refused.message.contains("at level 4, and this build of n2 supports levels up to 2"),
+        refused.message.contains("at level 5, and this build of n2 supports levels up to 2"),
         "{}",
         refused.message
     );
-    assert_eq!(greet(4).await.unwrap().into_inner().level, 4);
+    assert_eq!(greet(5).await.unwrap().into_inner().level, 5);
 
     let mut service = ClusterServiceClient::connect(node).await.unwrap();
     let join = v1::JoinRequest { node: "n2".into(), address: "127.0.0.1:9".into(), level: 0 };
@@ -105,12 +105,12 @@ async fn a_data_folder_of_an_unsupported_level_is_left_unchanged() {
     cluster.nodes[0].kill();
     let path = cluster.folder.path().join("n1/identity");
     let body = fs::read_to_string(&path).unwrap().split_once('\n').unwrap().1.to_owned();
-    let body = body.replace("\"format\": 2,", "\"format\": 9,").replace("\"format\": 6,", "\"format\": 9,");
+    let body = body.replace("\"format\": 2,", "\"format\": 9,").replace("\"format\": 7,", "\"format\": 9,");
     let text = format!("{:08x}\n{body}", crc32fast::hash(body.as_bytes()));
     fs::write(&path, &text).unwrap();
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(2));
-    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 6: use a build that supports it"));
+    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 7: use a build that supports it"));
     assert_eq!(fs::read_to_string(&path).unwrap(), text);
 }
 
@@ -133,7 +133,7 @@ async fn limits_and_skips_are_rejected_below_level_2() {
 #[tokio::test]
 async fn a_limit_holds_workers_back_and_survives_a_restart_with_the_skipped_shards() {
     let mut cluster = Cluster::start(1, &[]).await;
-    until("the new level", async || level(&cluster, 0).await == Some(4)).await;
+    until("the new level", async || level(&cluster, 0).await == Some(5)).await;
     cluster.prepare(3).await;
     let client = cluster.client.clone();
     client.set_run_limit(OpId::random(), RUN, Some(1)).await.unwrap();
@@ -196,5 +196,5 @@ async fn replacing_the_node_that_holds_the_level_keeps_it_but_removing_it_does_n
     assert_eq!(cluster.client.status().await.unwrap().level, 3);
 
     cluster.client.remove_node("n3").await.unwrap();
-    until("level 4", async || level(&cluster, 0).await == Some(4)).await;
+    until("level 5", async || level(&cluster, 0).await == Some(5)).await;
 }

@@ -7,7 +7,6 @@ use gossip_client::{Client, Consistency, OpId, Options};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
 use gossip_proto::v1::peer_service_client::PeerServiceClient;
-use nix::sys::signal::Signal;
 
 use crate::kit::{
     Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, retried, run_to_end, until,
@@ -16,17 +15,17 @@ use crate::kit::{
 /// A client begins to follow the members a second after its first call, and nothing shows when it has learned them.
 const TIME_TO_LEARN: Duration = Duration::from_secs(5);
 
-fn addresses(cluster: &Cluster) -> Vec<String> {
+pub(crate) fn addresses(cluster: &Cluster) -> Vec<String> {
     cluster.nodes.iter().map(|node| node.address.clone()).collect()
 }
 
 /// Runs `gossipctl` with all nodes as its endpoints, and returns its standard output.
-fn output(cluster: &Cluster, args: &[&str]) -> String {
+pub(crate) fn output(cluster: &Cluster, args: &[&str]) -> String {
     let done = gossipctl(&addresses(cluster), &[args, &["--timeout", "60s"]].concat());
     String::from_utf8(done.stdout).unwrap()
 }
 
-async fn until_voter(cluster: &Cluster, index: usize) {
+pub(crate) async fn until_voter(cluster: &Cluster, index: usize) {
     let name = &cluster.nodes[index].name;
     until(&format!("{name} to vote"), async || {
         let members = cluster.at(index).members().await.unwrap_or_default();
@@ -35,18 +34,16 @@ async fn until_voter(cluster: &Cluster, index: usize) {
     .await;
 }
 
-/// Adds the next node, and returns what `gossipctl add` printed.
-async fn grow(cluster: &mut Cluster) -> String {
+pub(crate) async fn grow(cluster: &mut Cluster) {
     let name = format!("n{}", cluster.nodes.len() + 1);
     let address = free_addresses(1).remove(0);
-    let printed = output(cluster, &["add", &name, &address]);
+    output(cluster, &["add", &name, &address]);
     let seeds = addresses(cluster).join(",");
     cluster.nodes.push(Node::new(cluster.folder.path(), &name, &address, &["--join", &seeds]));
     until_voter(cluster, cluster.nodes.len() - 1).await;
-    printed
 }
 
-async fn grown_from_one_founder() -> Cluster {
+pub(crate) async fn grown_from_one_founder() -> Cluster {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
     grow(&mut cluster).await;
@@ -54,36 +51,9 @@ async fn grown_from_one_founder() -> Cluster {
     cluster
 }
 
-fn wipe(cluster: &mut Cluster, index: usize) {
+pub(crate) fn wipe(cluster: &mut Cluster, index: usize) {
     cluster.nodes[index].kill();
     fs::remove_dir_all(cluster.folder.path().join(&cluster.nodes[index].name)).unwrap();
-}
-
-/// Starts a stopped lone founder with these `--join` addresses.
-fn start_founder(cluster: &mut Cluster, seeds: &[String]) {
-    let address = cluster.nodes[0].address.clone();
-    let flags = ["--peers", &format!("n1={address}"), "--join", &seeds.join(",")];
-    cluster.nodes[0] = Node::new(cluster.folder.path(), "n1", &address, &flags);
-}
-
-#[tokio::test]
-async fn a_lone_founder_without_its_disk_waits_for_its_seeds_and_then_for_its_replacement() {
-    let mut cluster = grown_from_one_founder().await;
-    wipe(&mut cluster, 0);
-    cluster.nodes[1..].iter().for_each(Node::pause);
-    let seeds = addresses(&cluster);
-    start_founder(&mut cluster, &seeds);
-
-    until("the advice", async || cluster.nodes[0].log().contains("start it once without that address")).await;
-    let refused = cluster.long_attempt_at(0).create_run(OpId::random(), "second", Vec::new()).await.unwrap_err();
-    assert!(refused.definite && refused.message.contains("n1 has no data"), "{refused}");
-    assert!(!cluster.folder.path().join("n1").exists());
-
-    cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::SIGCONT));
-    until("n1 to wait", async || cluster.nodes[0].log().contains("joins once it is replaced")).await;
-    assert!(output(&cluster, &["replace", "n1"]).contains("n1 can rejoin"));
-    until_voter(&cluster, 0).await;
-    cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap();
 }
 
 #[tokio::test]
@@ -92,37 +62,10 @@ async fn founders_start_with_other_names_for_themselves_in_join() {
         let addresses = free_addresses(count);
         let aliases = addresses.join(",").replace("127.0.0.1", "localhost");
         assert!(aliases.contains("localhost"));
-        Cluster::spawn(addresses, &["--join", &aliases], None, |_| Vec::new()).ready().await;
+        let cluster = Cluster::spawn(addresses, &["--join", &aliases], None, |_| Vec::new());
+        cluster.client.init().await.unwrap();
+        cluster.ready().await;
     }
-}
-
-#[tokio::test]
-async fn growing_asks_for_join_on_a_lone_founder_until_it_has_one() {
-    const ADVICE: &str = "warning: n1 is the only founder";
-    let mut cluster = Cluster::start(1, &[]).await;
-    cluster.settled().await;
-    let is_published = async || cluster.client.members().await.unwrap()[0].facts.contains_key("join-missing");
-    until("the founder's entry", is_published).await;
-    assert!(!output(&cluster, &["status"]).contains(ADVICE));
-
-    assert!(grow(&mut cluster).await.contains(ADVICE));
-    until("the warning", async || output(&cluster, &["status"]).contains(ADVICE)).await;
-
-    cluster.nodes[0].kill();
-    let seeds = addresses(&cluster);
-    start_founder(&mut cluster, &seeds);
-    cluster.ready().await;
-    until("the end of the warning", async || !output(&cluster, &["status"]).contains(ADVICE)).await;
-}
-
-#[tokio::test]
-async fn a_lone_founder_without_its_disk_or_join_stops_when_its_cluster_reaches_it() {
-    let mut cluster = grown_from_one_founder().await;
-    wipe(&mut cluster, 0);
-    cluster.nodes[0].start();
-    assert_eq!(cluster.nodes[0].ended().code(), Some(2));
-    assert!(cluster.nodes[0].log().contains("has seen n1 with a different data folder"), "{}", cluster.nodes[0].log());
-    assert!(!cluster.nodes[1..].iter_mut().any(Node::has_ended));
 }
 
 #[tokio::test]
@@ -133,6 +76,7 @@ async fn a_node_of_an_earlier_cluster_is_told_why_it_is_rejected_and_stops_nobod
         cluster.nodes[founders].kill();
         (0..founders).for_each(|index| wipe(&mut cluster, index));
         cluster.nodes[..founders].iter_mut().for_each(Node::start);
+        cluster.reconnect().init().await.unwrap();
         cluster.ready().await;
 
         cluster.nodes[founders].start();
@@ -141,7 +85,7 @@ async fn a_node_of_an_earlier_cluster_is_told_why_it_is_rejected_and_stops_nobod
         // The new cluster gives the same id to that name, and then contacts the old node itself.
         let Node { name, address, .. } = &cluster.nodes[founders];
         cluster.client.add_node(name, address).await.unwrap();
-        let is_rejected = |line: &str| line.contains("cannot connect to a peer") && line.contains("has seen n1");
+        let is_rejected = |line: &str| line.contains("cannot connect to a peer") && line.contains("different clusters");
         until("the old node's rejection", async || cluster.nodes[0].log().lines().any(is_rejected)).await;
         assert!(!cluster.nodes[0].log().contains("gossipctl replace n1"), "{}", cluster.nodes[0].log());
 
@@ -225,7 +169,7 @@ async fn followers_reach_each_other_after_all_nodes_have_moved() {
     let moved = free_addresses(3);
     let peers = format!("n1={}", moved[0]);
     for (index, address) in moved.iter().enumerate() {
-        let flags = if index == 0 { ["--peers", &peers] } else { ["--join", &moved[0]] };
+        let flags = if index == 0 { ["--peers", &peers, STABLE_LEADER] } else { ["--join", &moved[0], STABLE_LEADER] };
         cluster.nodes[index] = Node::new(cluster.folder.path(), &format!("n{}", index + 1), address, &flags);
 
         // The last node is told only of n1, so it could not find another leader.
@@ -244,6 +188,7 @@ async fn a_client_does_not_follow_a_learned_address_into_another_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let address = free_addresses(1).remove(0);
     let mut node = Node::new(folder.path(), "n1", &address, &["--peers", &format!("n1={}", other.nodes[0].address)]);
+    node.init();
     let client = Client::lazy(vec![address], Options::default()).unwrap();
     retried(async || client.create_run(OpId::again(1), RUN, Vec::new()).await).await.unwrap();
 

@@ -30,6 +30,7 @@ impl Alone {
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap();
         let client = Client::lazy(vec![address], Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
         let node = Alone { child, client, metrics, _folder: folder };
+        node.client.init().await.unwrap();
         until("a node that serves", async || node.client.status().await.is_ok_and(|status| status.ready)).await;
         node
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use gossip_client::{Client, Consistency, Cursor, LeaseOptions, LeaseRef, OpId, Options};
 
 use crate::backup::restored;
+use crate::identity::identity;
 use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, gossipctl, retried};
 
 const WITH_APPLICATIONS: &[&str] = &["0.7.0"];
@@ -106,6 +107,9 @@ async fn the_data_of_version_0_1_0_is_complete() {
         assert_eq!(all_of(&client.for_tenant("other")).await, other);
     }
     assert_old_op_id_returns_its_response(&cluster).await;
+
+    // The upgrade gives the cluster an identity, which a second upgrade of the same data does not share.
+    assert!(identity(&cluster).await.differs_from(&identity(&opened("0.1.0").await).await));
 }
 
 #[tokio::test]
@@ -125,7 +129,7 @@ async fn data_folders_keep_their_pools_locks_quotas_and_jobs() {
         for node in 0..3 {
             let client = cluster.at(node);
             assert_eq!(all_of(&client).await, KEPT_RUNS);
-            assert_eq!(client.fence_offset(), offset);
+            assert!(client.fence_offset() >= offset);
         }
         assert_old_op_id_returns_its_response(&cluster).await;
 

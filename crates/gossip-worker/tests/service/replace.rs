@@ -63,10 +63,7 @@ async fn a_founder_that_restarts_empty_while_its_peers_are_down_is_detected_late
     cluster.nodes.iter_mut().for_each(Node::kill);
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     cluster.nodes[2].start();
-    until("the restart of n3", async || {
-        cluster.nodes[2].log().lines().filter(|line| line.contains("starting")).count() > 1
-    })
-    .await;
+    until("the restart of n3", async || cluster.at(2).status().await.is_ok()).await;
     cluster.nodes[0].start();
     cluster.nodes[1].start();
     assert_eq!(cluster.nodes[2].ended().code(), Some(2), "{}", cluster.nodes[2].log());

@@ -89,11 +89,11 @@ fn only_one_of_two_nodes_gets_a_port() {
         assert!(says.lines().last().unwrap_or_default().contains("cannot listen on"), "{says}");
         assert!(!data.exists(), "the second process created its folder");
         let mut winner = started.remove(0);
-        while !nodes[0].join("witness").exists() {
+        while !nodes[0].join("LOCK").exists() {
             if winner.try_wait().unwrap().is_some() || began.elapsed() > TEST_TIMEOUT {
                 winner.kill().unwrap();
                 let log = winner.wait_with_output().unwrap().stderr;
-                panic!("the winner has no store: {}", String::from_utf8_lossy(&log));
+                panic!("the winner has no folder: {}", String::from_utf8_lossy(&log));
             }
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -185,7 +185,7 @@ async fn a_missing_or_foreign_database_is_not_replaced() {
     let other = tempfile::tempdir().unwrap();
     let free = &free_addresses(1)[0];
     let mut node = Node::new(other.path(), "n1", free, &["--peers", &format!("n1={free}")]);
-    until("the other's database", async || node.log().contains("starting")).await;
+    node.init();
     node.signal(Signal::SIGTERM);
     node.ended();
     fs::rename(other.path().join("n1/db"), folder.join("db")).unwrap();
@@ -256,7 +256,7 @@ async fn empty_variables_count_as_unset() {
     let mut child = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let client = gossip_client::Client::lazy(vec![address], gossip_client::Options::default()).unwrap();
     let began = Instant::now();
-    while !client.status().await.is_ok_and(|status| status.ready) {
+    while client.init().await.is_err() {
         let ended = child.try_wait().unwrap().is_some();
         if ended || began.elapsed() > TEST_TIMEOUT {
             child.kill().unwrap();

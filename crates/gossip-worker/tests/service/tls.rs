@@ -283,7 +283,7 @@ async fn plaintext_listener_warns_without_insecure() {
         let listen = address.replace("127.0.0.1", "0.0.0.0");
         let node = Node::new(folder.path(), name, &listen, &[&["--peers", &peers][..], flags].concat());
         let client = Client::lazy(vec![address], Options::default()).unwrap();
-        until("a node", async || client.status().await.is_ok_and(|status| status.ready)).await;
+        until("a node", async || client.status().await.is_ok()).await;
         assert_eq!(node.log().contains("--insecure"), warns, "{}", node.log());
     }
 }

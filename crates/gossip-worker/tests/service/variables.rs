@@ -44,6 +44,7 @@ impl Service {
     /// Founds the cluster, creates a run and stops the node.
     async fn create_data(&self, variables: &[(&str, &str)]) {
         let mut node = self.start(variables);
+        self.client().init().await.unwrap();
         self.client().create_run(OpId::random(), RUN, Vec::new()).await.unwrap();
         node.kill().await.unwrap();
     }
@@ -61,6 +62,7 @@ impl Service {
 
     /// The warnings about variables, which precede the log's first line about the data folder.
     async fn warnings(&self) -> Vec<String> {
+        self.client().init().await.unwrap();
         until("the start", async || self.log().contains("starting")).await;
         self.log().lines().filter(|line| line.contains("ignoring")).map(str::to_owned).collect()
     }
@@ -114,15 +116,18 @@ async fn no_cluster_is_founded_while_the_overridden_folder_holds_data() {
     fs::rename(service.path("default"), service.path("moved")).unwrap();
 
     let three_founders = format!("n1={},n2={},n3={}", service.address, free_addresses(1)[0], free_addresses(1)[0]);
-    for peers in [format!("n1={}", service.address), three_founders] {
-        let log = service.refusal(&[("GOSSIP_DATA", "moved"), ("GOSSIP_PEERS", &peers)]).await;
-        assert!(log.contains("overrides GOSSIP_DATA=moved, which holds a node's data"), "{log}");
-        assert!(!service.path("default").exists());
-    }
+    let log = service.refusal(&[("GOSSIP_DATA", "moved"), ("GOSSIP_PEERS", &three_founders)]).await;
+    assert!(log.contains("overrides GOSSIP_DATA=moved, which holds a node's data"), "{log}");
 
     std::os::unix::fs::symlink("loop", service.path("loop")).unwrap();
-    let log = service.refusal(&[("GOSSIP_DATA", "loop")]).await;
-    assert!(log.contains("may hold a node's data, but cannot be read"), "{log}");
+    for (overridden, finding) in [("moved", "holds a node's data"), ("loop", "but cannot be read")] {
+        let mut node = service.start(&[("GOSSIP_DATA", overridden)]);
+        let refused = service.client().init().await.unwrap_err();
+        assert!(refused.message.contains(finding), "{refused}");
+        node.kill().await.unwrap();
+    }
+    assert!(!service.path("default/identity").exists());
+    fs::remove_dir_all(service.path("default")).unwrap();
 
     std::os::unix::fs::symlink("moved", service.path("default")).unwrap();
     let _node = service.start(&[("GOSSIP_DATA", "moved")]);
@@ -134,6 +139,7 @@ async fn no_cluster_is_founded_while_the_overridden_folder_holds_data() {
 async fn an_installation_with_an_overridden_folder_keeps_its_data() {
     let other = Service::new();
     let _other_node = other.start(&[]);
+    other.client().init().await.unwrap();
     other.client().create_run(OpId::random(), "other", Vec::new()).await.unwrap();
 
     let service = Service::new();

@@ -99,6 +99,12 @@ impl<const TLS: bool> Gossip<TLS> {
 
         let servers = (1..).zip(&addresses).map(start).collect::<Result<Vec<_>>>()?;
         let service = Gossip { servers, metrics_addresses, tls, _temporary: temporary };
+        if setup.nodes == 1 {
+            let client = service.client(addresses)?;
+            if client.status().await?.awaits_init {
+                client.init().await?;
+            }
+        }
         service.leader().await?;
         Ok(service)
     }

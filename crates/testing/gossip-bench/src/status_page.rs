@@ -33,6 +33,7 @@ pub(crate) async fn print(shards: usize, time: Duration) -> Result<()> {
     let _server = Server::start(command, grpc.clone(), &folder.path().join("n1.log"))?;
     let client =
         Client::lazy(vec![grpc.clone()], Options { deadline: Duration::from_secs(120), ..Options::default() })?;
+    client.init().await?;
     let lease = create_run(&client, shards / CHILDREN).await?;
 
     println!("\nThe status page of one run with {} shards", shards / CHILDREN * CHILDREN);

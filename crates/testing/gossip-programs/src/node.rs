@@ -10,8 +10,8 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use crate::ports::free_address;
-use crate::programs::{isolated, path};
-use crate::wait::{holds_in_time, until};
+use crate::programs::{command, isolated, path};
+use crate::wait::{TEST_TIMEOUT, holds_in_time, until};
 
 /// How many lines of each node's log a failed test prints.
 const LOG_LINES_ON_FAILURE: usize = 12;
@@ -45,7 +45,7 @@ impl Node {
         node
     }
 
-    /// Starts a cluster whose only node is n1, and waits until it accepts connections.
+    /// Starts a cluster whose only node is n1, and runs `gossipctl init`.
     pub fn alone(folder: &Path, flags: &[&str]) -> Node {
         let address = free_address();
         let peers = format!("n1={address}");
@@ -54,7 +54,16 @@ impl Node {
             assert!(!node.has_ended(), "the node has exited\n{}", node.log());
             TcpStream::connect(&address).is_ok()
         });
+        node.init();
         node
+    }
+
+    /// Runs `gossipctl init` for this node, which must not use TLS.
+    pub fn init(&self) {
+        let timeout = format!("--timeout={}s", TEST_TIMEOUT.as_secs());
+        let output = command("gossipctl").args(["--endpoints", &self.address, &timeout, "init"]).output();
+        let output = output.expect("gossipctl starts");
+        assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stderr), self.log());
     }
 
     /// Starts a node that was stopped.

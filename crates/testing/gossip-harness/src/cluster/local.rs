@@ -219,6 +219,11 @@ impl Cluster {
             self.nodes[number].process.set_arguments(arguments);
             self.nodes[number].process.start()?;
         }
+
+        // If the node does not respond, `serving` finds out why.
+        if self.nodes.len() == 1 && self.client.status().await.is_ok_and(|status| status.awaits_init) {
+            self.client.init().await?;
+        }
         Ok(())
     }
 

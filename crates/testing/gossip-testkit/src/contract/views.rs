@@ -69,6 +69,7 @@ pub(super) fn shard(run: &Run, name: &str, shard: &Shard, seen: Option<&v1::Shar
         metadata: shard.metadata.to_vec(),
         reason: run.reasons.get(name).map(ToString::to_string).unwrap_or_default(),
         acquired_ms: seen.and_then(|seen| seen.acquired_ms),
+        fence_offset: shard.lease.as_ref().and(seen).and_then(|seen| seen.fence_offset),
         moved_ms: seen.and_then(|seen| seen.moved_ms),
         skipped: shard.skipped,
     }
