@@ -5,6 +5,7 @@
 pub(crate) mod faults;
 pub(crate) mod founding;
 pub(crate) mod gossipctl;
+pub(crate) mod identity;
 pub(crate) mod machines;
 pub(crate) mod steps;
 
@@ -16,6 +17,7 @@ use gossip_check::history::Value;
 
 use self::faults::Faults;
 use self::founding::Origin;
+use self::identity::Observer;
 use self::machines::OldFolders;
 use crate::load::shared::Shared;
 use crate::nemesis::Nemesis;
@@ -31,6 +33,7 @@ pub(crate) async fn operate(clusters: Vec<Rc<Shared>>) -> Result<()> {
     steps::require_coverage();
     let mut origin = Origin::first();
     let mut old_folders = OldFolders::default();
+    let mut earlier_client: Option<Observer> = None;
 
     for (number, shared) in clusters.iter().enumerate() {
         let has_successor = number + 1 < clusters.len();
@@ -41,9 +44,12 @@ pub(crate) async fn operate(clusters: Vec<Rc<Shared>>) -> Result<()> {
         origin.start(&mut faults).await?;
 
         let load = start_load(shared, &connect_workers(shared)?);
+        if let Some(earlier_client) = earlier_client.take() {
+            earlier_client.check_successor(origin.is_restored()).await?;
+        }
         for _ in 0..within(2, 5) {
             sleep(within(500, 1_500)).await;
-            steps::take_one(&mut faults, &mut old_folders).await?;
+            steps::take_one(shared, &mut faults, &mut old_folders).await?;
         }
         if has_successor {
             origin = origin.successor().await?;
@@ -59,6 +65,7 @@ pub(crate) async fn operate(clusters: Vec<Rc<Shared>>) -> Result<()> {
         }
 
         if has_successor {
+            earlier_client = Some(Observer::connect(&Vec::from_iter(nodes::all())).await?);
             old_folders.retire_cluster();
         } else {
             check_rest().await?;

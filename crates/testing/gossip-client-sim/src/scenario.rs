@@ -200,6 +200,8 @@ impl Scenario {
         flags.extend(self.mutant.iter().map(|mutant| format!("--mutant={mutant}")));
 
         let mut settings = parse::<Cli>(flags).node.settings().expect("the simulation's flags are valid");
+        // Only the operator of a lifecycle runs `gossipctl init`.
+        settings.is_dev = founders.len() == 1 && self.extra != Extra::Lifecycle;
         // The flags allow no values that are this small.
         settings.group.snapshot_entries = self.snapshot_entries;
         settings.group.keep_entries = settings.group.keep_entries.min(self.snapshot_entries / 2);

@@ -32,9 +32,13 @@ impl Origin {
         Origin { founders: (0..pick(&[1, 1, 1, 3, 3, 5])).collect(), backup: None }
     }
 
+    pub(super) fn is_restored(&self) -> bool {
+        self.backup.is_some()
+    }
+
     /// Chooses the origin of the next cluster, while this one still has load.
     pub(super) async fn successor(self) -> Result<Self> {
-        // The same flags and the same backup give the same cluster id.
+        // The same flags and the same backup give the same cluster id, but another identity.
         if chance(55) {
             count("lifecycle: foundings with the same flags", 1);
             return Ok(self);
@@ -76,8 +80,9 @@ impl Origin {
                 }
                 sleep(within(0, 100)).await;
             }
+            if self.founders.len() == 1 { gossipctl::repeat("init").await } else { Ok(()) }
         };
-        faults.during(start_all).await;
+        faults.during(start_all).await?;
         gossipctl::await_members().await?;
 
         let Some((_, run)) = &self.backup else { return Ok(()) };

@@ -41,6 +41,12 @@ impl OldFolders {
         spare(&self.of_earlier_cluster)
     }
 
+    /// The machine's folder is replaced.
+    pub(super) fn forget(&mut self, node: usize) {
+        self.machines.remove(&node);
+        self.of_earlier_cluster.remove(&node);
+    }
+
     /// Only one runs at a time, because several could be a majority of their cluster.
     pub(super) fn boot(&mut self, node: usize) {
         self.stop();

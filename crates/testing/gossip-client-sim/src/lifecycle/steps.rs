@@ -6,7 +6,9 @@ use gossip_testkit::schedule::{LinkFault, node_name};
 
 use super::faults::{Faults, await_clients_before_removing, await_leader};
 use super::gossipctl;
+use super::identity::run_second_cluster;
 use super::machines::{OldFolders, running_old_node};
+use crate::load::shared::Shared;
 use crate::nemesis::members::{others, retry, start_joining};
 use crate::world::findings::{Checked, count, ensure};
 use crate::world::network::LINK_FAULTS;
@@ -26,18 +28,28 @@ enum Step {
     LoseDisk,
     BootOldNode,
     StopOne,
+    SecondCluster,
 }
 
 /// Makes a sweep inconclusive unless it has taken every kind of step.
 pub(super) fn require_coverage() {
-    for step in [Step::Grow, Step::Shrink, Step::MoveMembers, Step::LoseDisk, Step::BootOldNode, Step::StopOne] {
+    for step in [
+        Step::Grow,
+        Step::Shrink,
+        Step::MoveMembers,
+        Step::LoseDisk,
+        Step::BootOldNode,
+        Step::StopOne,
+        Step::SecondCluster,
+    ] {
         count(&format!("lifecycle: {step:?}"), 0);
     }
 }
 
 /// Takes a random step. Before and after it, all members are ready voters.
-pub(super) async fn take_one(faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> Result<()> {
-    let step = draw(old_folders);
+pub(super) async fn take_one(shared: &Shared, faults: &mut Faults<'_>, old_folders: &mut OldFolders) -> Result<()> {
+    let unknown = unknown_machines(shared);
+    let step = draw(old_folders, !unknown.is_empty());
     tracing::info!("takes the step {step:?}");
     count(&format!("lifecycle: {step:?}"), 1);
 
@@ -67,11 +79,23 @@ pub(super) async fn take_one(faults: &mut Faults<'_>, old_folders: &mut OldFolde
             faults.during(sleep(within(500, 2_000))).await;
         }
         Step::StopOne => stop_one(faults).await?,
+        Step::SecondCluster => {
+            let machine = pick(&unknown);
+            old_folders.forget(machine);
+            run_second_cluster(faults, machine).await?;
+        }
     }
     gossipctl::await_members().await
 }
 
-fn draw(old_folders: &OldFolders) -> Step {
+/// The spare machines that are not among the workers' endpoints. A new client may rightly choose a cluster at any of those.
+fn unknown_machines(shared: &Shared) -> Vec<usize> {
+    let is_endpoint = |node: usize| shared.endpoints.get().is_some_and(|all| all.contains(&nodes::address(node)));
+    let is_spare = |node: usize| nodes::with(node, |node| node.membership == Membership::Spare);
+    nodes::all().filter(|node| is_spare(*node) && !is_endpoint(*node)).collect()
+}
+
+fn draw(old_folders: &OldFolders, has_unknown_machine: bool) -> Step {
     let size = nodes::cluster().len();
     let weights = [
         (Step::Grow, if size < MOST_MEMBERS { MOST_MEMBERS + 1 - size } else { 0 }),
@@ -80,6 +104,7 @@ fn draw(old_folders: &OldFolders) -> Step {
         (Step::LoseDisk, if size > 2 { 4 } else { 0 }),
         (Step::BootOldNode, old_folders.all().len().min(1) + 5 * old_folders.of_earlier_cluster().len().min(1)),
         (Step::StopOne, if size > 2 { 2 } else { 0 }),
+        (Step::SecondCluster, if has_unknown_machine { 2 } else { 0 }),
     ];
     let steps: Vec<Step> = weights.into_iter().flat_map(|(step, weight)| vec![step; weight]).collect();
     pick(&steps)
@@ -112,8 +137,9 @@ pub(crate) async fn grow() -> Result<()> {
     nodes::with(node, Node::replace_disk);
     start_joining(node);
 
-    // The manual asks for this, and the flag applies from the founder's next start.
-    for founder in members.into_iter().filter(|node| nodes::with(*node, |node| node.flags.founders.len() == 1)) {
+    // A lone founder may get `--join`, which applies from its next start.
+    let is_lone_founder = |node: &usize| nodes::with(*node, |node| node.flags.founders.len() == 1);
+    for founder in members.into_iter().filter(is_lone_founder).filter(|_| chance(50)) {
         let seeds = others(founder);
         nodes::with(founder, |founder| founder.flags.seeds = seeds);
     }

@@ -65,8 +65,9 @@ async fn watch_short_runs(shared: &Shared, client: &Client, stubs: &[Stub]) {
 }
 
 impl Stub {
+    /// A stub names no cluster, so a second one would serve it.
     fn is_installed(&self) -> bool {
-        nodes::with(self.node, |node| node.membership != Membership::Spare)
+        nodes::with(self.node, |node| !matches!(node.membership, Membership::Spare | Membership::Foreign))
     }
 
     async fn read(mut self) {

@@ -59,12 +59,14 @@ pub(crate) enum Membership {
     Spare,
     /// It runs on the folder of a removed node, or of an earlier cluster.
     Old,
+    /// It is the only node of a second cluster.
+    Foreign,
 }
 
 impl Membership {
     /// Whether the node counts for the size of a majority. One that is being removed or replaced still does.
     pub(crate) fn counts(self) -> bool {
-        !matches!(self, Membership::Spare | Membership::Old)
+        !matches!(self, Membership::Spare | Membership::Old | Membership::Foreign)
     }
 }
 
@@ -320,9 +322,9 @@ async fn run_process(node: usize, settings: Option<Settings>) -> turmoil::Result
     std::future::pending().await
 }
 
-/// An old node replays its log, which may be that of an earlier cluster.
+/// An old node replays its log, which may be that of an earlier cluster. A second cluster has a log of its own.
 fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome: &log::Outcome, effect: u64) {
-    if with(current(), |node| node.membership != Membership::Old) {
+    if with(current(), |node| !matches!(node.membership, Membership::Old | Membership::Foreign)) {
         log::record_entry(index, stamp, command, outcome, effect);
     }
 }

@@ -112,6 +112,8 @@ rules! {
         StopNotAllowed,
         RestoreLosesRun,
     ];
+    // A client stays in its cluster, follows it into a restore, and says so if another has replaced it.
+    Own("identity") => [CallInOtherCluster, ClientLosesCluster];
     Own("panic") => [Panic];
     // Nothing leaks.
     Own("quiet") => [NotQuiet];

@@ -191,6 +191,7 @@ const BUGS: &[(&str, &[Tier])] = &[
     ("wait-ends-late", &[Stall("A3")]),
     ("wait-ends-early", &[Stall("A3")]),
     ("outsider-believed", &[Lifecycle("it exited")]),
+    ("cluster-unchecked", &[Lifecycle("took effect in another cluster")]),
     ("change-commit-not-stored", &[Lifecycle("had no leader"), Test(CORE_CONSENSUS)]),
     ("lock-fence-restarts", &[Machine]),
     ("quota-ignores-metadata", &[Machine]),

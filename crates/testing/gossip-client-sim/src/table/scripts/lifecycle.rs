@@ -7,6 +7,7 @@ use super::clients::isolate;
 use super::{Cluster, ONE_NODE, Rows, Setup, THREE_NODES, after, follower, pause};
 use crate::lifecycle::faults::{Faults, await_clients_before_removing, await_leader};
 use crate::lifecycle::founding::{check_restored, take_backup};
+use crate::lifecycle::identity::Observer;
 use crate::lifecycle::machines::OldFolders;
 use crate::lifecycle::{gossipctl, steps};
 use crate::nemesis::Nemesis;
@@ -56,6 +57,23 @@ pub(super) fn add_rows(rows: &mut Rows<'_>) {
             found_cluster(&[0, 1, 2]);
         }
         check_restored(&run).await
+    });
+
+    rows.with(Setup { mutant: Some("cluster-unchecked"), ..ONE_NODE }).rule(
+        Rule::CallInOtherCluster,
+        async |_: &Cluster, _| {
+            let observer = Observer::connect(&[0]).await?;
+            found_cluster(&[0]);
+            let _ = observer.write().await;
+            observer.check_no_effect_at(&[0]).await
+        },
+    );
+    rows.with(ONE_NODE).rule(Rule::ClientLosesCluster, async |_: &Cluster, has_defect| {
+        let observer = Observer::connect(&[0]).await?;
+        if has_defect == 1 {
+            found_cluster(&[0]);
+        }
+        Ok(observer.check_write().await?)
     });
 
     let one_of_two = Setup { machines: 2, founders: 1, ..THREE_NODES };
