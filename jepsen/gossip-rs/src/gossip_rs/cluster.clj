@@ -77,6 +77,17 @@
                   (throw (ex-info (str (str/join ", " named) " did not serve within " seconds " s")
                                   {}))))))))
 
+(defn init!
+  "Founds the cluster of a lone founder, if it waits for that."
+  [test node seconds]
+  (with-open [conn (connection/open test)]
+    (retry seconds
+           (fn []
+             (let [status (or (first (statuses conn [node]))
+                              (throw (ex-info (str node " did not serve within " seconds " s") {})))]
+               (when (:awaits-init status)
+                 (connection/call conn node "ClusterService/Init" {} 10000)))))))
+
 (defn- find-leader
   [conn]
   (->> (statuses conn (:nodes conn))

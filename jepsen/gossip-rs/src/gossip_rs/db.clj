@@ -10,7 +10,6 @@
     :removed?  its removal is confirmed, and its data is deleted
     :joined?   it was added again, so it joins the cluster instead of founding it
     :peers     the founders in its --peers, if they are not all nodes
-    :grown?    the cluster that it founded has grown, so it has --join too
     :damaged?  its disk was damaged
     :died?     it has died at least once"
   (:require
@@ -68,7 +67,7 @@
 (defn- arguments
   "Test flags are passed only if a fault, the tuning or a planted bug needs them."
   [test node]
-  (let [{:keys [joined? grown? peers data test-flags]} (state test node)
+  (let [{:keys [joined? peers data test-flags]} (state test node)
         test-flags (concat test-flags
                            (when (and (:mutant test)
                                       (not (:harness-mutant? test))
@@ -83,10 +82,9 @@
              "--log" (str "info" (some->> (:node-log test) (str ",")))]
             (when-not (:node-settings test)
               ["--snapshot-entries" (:snapshot-entries (:tuning test) 500)])
-            (when-not joined?
+            (if joined?
+              ["--join" (connection/endpoints test (remove #{node} (:nodes test)))]
               ["--peers" (founders test (or peers (:nodes test)))])
-            (when (or joined? grown?)
-              ["--join" (connection/endpoints test (remove #{node} (:nodes test)))])
             (certs/server-flags test)
             (when (or (seq test-flags) (:tuning test))
               (cons "--unsafe-testing" test-flags)))))
@@ -258,6 +256,8 @@
   [test]
   (let [members (nodes-where test (complement :out?))]
     (c/on-nodes test members (partial db/start! (:db test)))
+    (when (= 1 (count members))
+      (cluster/init! test (first members) 30))
     (cluster/await-serving! test members 30)))
 
 (defn- require-accepted-settings!
@@ -365,5 +365,5 @@
             (c/exec (binary test c/*host*) :restore (node/path "backup")
                     :--data data :--id c/*host* :--peers (founders test (:nodes test))))
       (set-state! test c/*host* :data data, :disk-env {}, :out? false
-                  :joined? false, :grown? false, :peers nil))
+                  :joined? false, :peers nil))
     (start-cluster! test)))

@@ -52,6 +52,7 @@
                           (.redirectErrorStream true)
                           (.redirectOutput (store/path! test node "gossip-worker.log"))
                           .start))
+      (cluster/init! test node 60)
       (cluster/await-serving! test [node] 60)))
 
   (teardown! [_ _ _]

@@ -102,8 +102,6 @@
   [test node seconds]
   (gdb/set-state! test node :change :add, :joined? true)
   (gossipctl! test (members test) seconds "add" node (connection/endpoint test node))
-  ;; The founder gets --join at its next start.
-  (gdb/set-state! test (first (:nodes test)) :grown? true)
   (start-member! test node))
 
 (defn- remove!
@@ -122,7 +120,7 @@
   (gdb/record-death! test node "it serves although its data was deleted"))
 
 (defn- start-before-replacement!
-  "A founder must wait for its replacement. Any other node may exit instead, so it
+  "The founder has no --join, and must wait. Any other node may exit instead, so it
   is stopped again. Neither may serve."
   [test node start]
   (if (:joined? (gdb/state test node))
@@ -166,6 +164,11 @@
     (cluster/retry seconds
                    #(when (contains? #{nil lost-id} (cluster/node-id test others node seconds))
                       (gossipctl! test others (min seconds 2) "replace" node))))
+  ;; The founder is still waiting without --join.
+  (when-not (:joined? (gdb/state test node))
+    (c/with-node test node
+      (db/kill! (:db test) test node))
+    (gdb/set-state! test node :joined? true))
   (start-member! test node))
 
 ;; Steps

@@ -42,6 +42,7 @@
         (with-redefs [gossipctl/run-to-end! command
                       gdb/check-alive!      (constantly nil)
                       step/timeout-s        (constantly 0)
+                      cluster/init!         (constantly nil)
                       cluster/serves?       (constantly false)
                       cluster/node-id       (constantly 1)
                       cluster/await-voters! (fn [_ nodes _] (zipmap nodes (repeat 1)))]
@@ -69,7 +70,7 @@
     (is (= ["b" "c"] (:value (reconfigure/founding-op (opts "reconfigure,kill")))))
     (is (nil? (reconfigure/founding-op (opts "membership"))))))
 
-(deftest the-founder-gets-join-once-the-cluster-has-grown
+(deftest the-wiped-founder-gets-join-only-with-its-replacement
   (with-cluster
     (fn [test actions _]
       (is (= ["start n1 --peers n1=n1:7000"] (actions)))
@@ -77,7 +78,9 @@
       (is (= ["add n3" "start n3 --join" "add n2" "start n2 --join"] (actions)))
       (is (= [[] :no-effect] (outcome test :add-node {:size 3, :first "n3"})))
       (invoke test :wipe-node {:first "n1", :start :isolated})
-      (is (= ["wipe" "cut" "start n1 --peers n1=n1:7000 --join"] (actions))))))
+      (is (= ["wipe" "cut" "start n1 --peers n1=n1:7000"] (actions)))
+      (invoke test :replace-node nil)
+      (is (= ["replace n1" "start n1 --join"] (actions))))))
 
 (deftest a-removed-founder-returns-without-peers
   (with-three-members
