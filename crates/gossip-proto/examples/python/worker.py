@@ -20,6 +20,8 @@ LEASE_MS = 10_000
 # The lease without the drift margin of 10 %.
 USABLE_SECONDS = 0.9 * LEASE_MS / 1000
 ATTEMPT_SECONDS = 2
+# The worker gives up on its cluster if it reaches only another one for this long.
+GONE_SECONDS = 5
 # An error without a reason is a timeout or a broken connection.
 TRANSIENT = {"", "NOT_LEADER", "OVERLOADED", "LEADERSHIP_LOST", "TIMEOUT", "READ_UNCONFIRMED", "STOPPING"}
 LEASE_LOST = {"FENCE_MISMATCH", "LEASE_EXPIRED", "SHARD_TERMINAL", "SHARD_PARKED"}
@@ -39,10 +41,18 @@ class CallError(Exception):
         self.reason = reason
 
 
-def reason_of(error: Any) -> str:
+def info_of(error: Any) -> Any:
     status = rpc_status.from_call(error)
     info = ErrorInfo()
-    return info.reason if status and any(detail.Unpack(info) for detail in status.details) else ""
+    for detail in status.details if status else []:
+        detail.Unpack(info)
+    return info
+
+
+def cluster_of(response: Any) -> str:
+    """The identity of the cluster that has responded. An error has it among its trailers."""
+    metadata = dict([*(response.initial_metadata() or []), *(response.trailing_metadata() or [])])
+    return str(metadata.get("gossip-cluster", ""))
 
 
 def connect(address: str) -> grpc.Channel:
@@ -59,6 +69,7 @@ class Client:
         self.run = run
         self.channels = [connect(address) for address in os.environ["GOSSIP_ENDPOINTS"].split(",")]
         self.current = 0
+        self.cluster = ""
 
     def call(self, stub: type, method: str, request: Any, deadline: float = math.inf) -> Any:
         """Tries one node after another, with the same op id, until the call is answered or the deadline has passed."""
@@ -67,15 +78,29 @@ class Client:
         if hasattr(request, "op_id"):
             request.op_id = uuid.uuid4().hex
         timeout = ATTEMPT_SECONDS + getattr(request, "wait_ms", 0) / 1000
+        gone_at = math.inf
         while True:
             node = self.current
             send = getattr(stub(self.channels[node]), method)
+            # A node of another cluster rejects a request that names this one.
+            metadata = [("gossip-forward", "1")] + ([("gossip-cluster", self.cluster)] if self.cluster else [])
             try:
-                return send(request, timeout=timeout, metadata=[("gossip-forward", "1")])
+                response, call = send.with_call(request, timeout=timeout, metadata=metadata)
+                self.cluster = cluster_of(call) or self.cluster
+                return response
             except grpc.RpcError as error:
-                reason = reason_of(error)
-                if reason not in TRANSIENT or time.monotonic() >= deadline:
-                    raise CallError(reason, error.details() or "") from error
+                info = info_of(error)
+                failure = CallError(info.reason, error.details() or "")
+                if info.reason != "CLUSTER_MISMATCH":
+                    if info.reason not in TRANSIENT or time.monotonic() >= deadline:
+                        raise failure from error
+                    gone_at = math.inf if cluster_of(error) else gone_at
+                elif time.monotonic() < gone_at:
+                    gone_at = min(gone_at, time.monotonic() + GONE_SECONDS)
+                elif "restored" in info.metadata:
+                    self.cluster = cluster_of(error)
+                else:
+                    raise failure from error
             self.current = (node + 1) % len(self.channels)
             time.sleep(0.1)
 

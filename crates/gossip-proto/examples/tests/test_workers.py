@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -129,3 +130,23 @@ def test_a_wrong_run_is_an_error(processes: Processes) -> None:
         for run, message in {"job": "is a job", "open": "RUN_NOT_STARTED", "missing": "RUN_NOT_FOUND"}.items():
             processes.start(name, [*command, run, "w"])
             assert message in processes.finish(name, code=1)
+
+
+@pytest.mark.parametrize("tls", [False])
+@pytest.mark.parametrize("is_restored", [True, False])
+def test_a_worker_continues_only_in_a_restore_of_its_cluster(processes: Processes, is_restored: bool) -> None:
+    start_workers(processes, "a:..")
+    gossipctl("backup backup")
+    commands = {name: processes[name].args for name in ("n0", "n1", "n2")}
+    for name in commands:
+        processes[name].kill()
+        processes[name].wait()
+        shutil.rmtree(name)
+    for name, command in commands.items():
+        if is_restored:
+            flags = [flag for flag in command[1:] if not flag.startswith("--listen")]
+            subprocess.run([command[0], "restore", "backup", *flags], check=True)
+        processes.start(name, command)
+    for name in WORKERS:
+        errors = processes.finish(name, code=0 if is_restored else 1)
+        assert (sorted(set(keys(name))) == KEYS) if is_restored else ("CLUSTER_MISMATCH" in errors)
