@@ -101,6 +101,11 @@ check_values() {
     done
     expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
     expect 0 'GOSSIP_TOKEN_ISSUER, value: "ours"' helm template other "$chart" "${tokens[@]}" --set tls.secretName=node,tokens.issuer=ours
+    expect 0 'gossipctl, init' helm template other "$chart" --set replicas=1
+    for values in --set=replicas=3 --set=maintenance=true --is-upgrade; do
+        expect 0 '' test "$(helm template other "$chart" --set replicas=1 "$values" | grep -c other-init)" = 0
+    done
+    expect 1 tls.clientSecretName helm template other "$chart" --set replicas=1,tls.secretName=node,backup.enabled=false
     check_memory_limits
     reject replicas --set replicas=2
     reject secretname --set tls.secretname=node
@@ -194,6 +199,10 @@ check_backup_and_restore() {
 check_plain() {
     helm install plain "$chart" --no-hooks --set "replicas=1,image.tag=$version,env.GOSSIP_SHARDS_PER_TENANT=2000000" >/dev/null
     start_node plain-0
+    eventually probe plain-0 livenessProbe
+    expect 22 503 probe plain-0 readinessProbe
+    helm get hooks plain | kubectl create -f -
+    run_container "$(pod_of_job plain-init)" init --rm
     eventually probe plain-0 readinessProbe
     kubectl create job plain-backup --from cronjob/plain-backup
     run_container "$(pod_of_job plain-backup)" backup --rm

@@ -6,7 +6,7 @@ readonly unit=packaging/deb/gossip-worker.service
 setting() { sed -n "s/^$1=//p" "$unit"; }
 
 check_systemd() {
-    local folder=$scratch/systemd node
+    local folder=$scratch/systemd node ctl
     use_programs
     mkdir "$folder"
     sed "s|/usr/bin/gossip-worker|$(command -v gossip-worker)|" "$unit" >"$folder/gossip-worker.service"
@@ -24,5 +24,7 @@ check_systemd() {
     expect 2 'cannot listen' timeout 10 "${node[@]}" --listen 192.0.2.1:7001
     trap stop_jobs EXIT
     "${node[@]}" --listen 127.0.79.1:7001 2>log &
-    gossipctl --endpoints 127.0.79.1:7001 --tls-ca ca.crt --tls-cert operator.crt --tls-key operator.key --timeout 60s run create example
+    ctl=(gossipctl --endpoints 127.0.79.1:7001 --tls-ca ca.crt --tls-cert operator.crt --tls-key operator.key --timeout 60s)
+    "${ctl[@]}" init
+    "${ctl[@]}" run create example
 }

@@ -48,6 +48,11 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
+{{/* Non-empty if this installation starts a lone founder. Several founders need no `gossipctl init`. */}}
+{{- define "gossip.needsInit" -}}
+{{ if and .Release.IsInstall (eq (int .Values.replicas) 1) (not .Values.maintenance) }}yes{{ end }}
+{{- end }}
+
 {{/* Non-empty if the nodes accept tokens. */}}
 {{- define "gossip.hasTokens" -}}
 {{ if or .Values.tokens.keys .Values.tokens.url .Values.tokens.fromCluster }}yes{{ end }}

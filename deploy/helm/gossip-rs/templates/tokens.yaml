@@ -22,6 +22,9 @@ data:
   ca.crt: {{ toJson . }}
   {{- end }}
   grants: |
+    {{- if include "gossip.needsInit" . }}
+    {{ $account }}-init operator
+    {{- end }}
     {{- if .Values.backup.enabled }}
     {{ $account }}-backup operator
     {{- end }}
