@@ -44,6 +44,7 @@ struct State {
     is_searching: bool,
     /// Whether the last search has found none, and none has responded since.
     is_gone: bool,
+    has_met_other: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -103,6 +104,11 @@ impl OwnCluster {
 
     pub(crate) fn is_gone(&self) -> bool {
         self.lock().is_gone
+    }
+
+    /// Records that an endpoint has led to another cluster. Returns whether that is the first time.
+    pub(crate) fn note_other(&self) -> bool {
+        !std::mem::replace(&mut self.lock().has_met_other, true)
     }
 
     /// Begins a search for a node of this cluster, unless one is running.

@@ -22,7 +22,7 @@ pub(crate) struct Observer(Client);
 
 fn client_of(machines: &[usize], tenant: &str) -> Result<Client> {
     let options = Options { deadline: duration(Excuse::Step.amount()), ..Options::tenant(tenant) };
-    Ok(Client::lazy(nodes::addresses(machines), options)?)
+    Ok(Client::lazy(nodes::addresses(machines), options)?.on_warning(|_| {}))
 }
 
 impl Observer {
