@@ -242,7 +242,6 @@ fn plan(seed: u64, nodes: usize, length: Millis, extra: Extra) -> Schedule {
     }
 
     let planner = Planner {
-        version: Planner::NEWEST,
         interval_ms: *random.pick(&[None, None, Some(400), Some(1_500)]),
         overlap: random.chance(50),
         ..Planner::default()

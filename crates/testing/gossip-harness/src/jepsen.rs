@@ -45,12 +45,10 @@ pub(crate) fn plan(spec: &Spec) -> u8 {
 
     let run = Run::new(spec.clone());
     let or_nil = |number: Option<String>| number.unwrap_or_else(|| "nil".into());
-    let planner = spec.named_planner();
     let beginnings: Vec<String> =
         run.schedule().beginnings().into_iter().map(|index| or_nil(index.map(|index| index.to_string()))).collect();
     let large_writes: Vec<u64> = run.schedule().narrowest_links().into_iter().flat_map(large_writes::sizes).collect();
     let quiet_phase = format!("{{:tries {} :interval-ms {}}}", quiet::TRIES, quiet::INTERVAL.as_millis());
-    let is_tuned = spec.planner.tests_limits() && spec.settings.is_none();
 
     let lines = [
         format!(
@@ -61,12 +59,11 @@ pub(crate) fn plan(spec: &Spec) -> u8 {
             spec.workload.lease_ms(),
             run.digest()
         ),
-        format!(":planner {}", or_nil(planner.map(|version| version.to_string()))),
         format!(":must-overlap? {}", spec.must_overlap()),
         format!(":records-syncs? {}", run.schedule().records_syncs()),
         format!(":large-writes {large_writes:?}"),
         format!(":quiet-phase {}", or_nil((spec.time_limit >= quiet::MIN_TIME_LIMIT_S).then_some(quiet_phase))),
-        format!(":tuning {}", or_nil(is_tuned.then(|| tuning_edn(&spec.tuning())))),
+        format!(":tuning {}", or_nil(spec.settings.is_none().then(|| tuning_edn(&spec.tuning())))),
         format!(":node-settings {}", or_nil(settings_edn(spec))),
         format!(":fault-points? {}", run.schedule().arms_points()),
         format!(":harness-mutant? {}", spec.mutant != spec.compiled_mutant().cloned()),

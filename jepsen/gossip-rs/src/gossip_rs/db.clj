@@ -80,8 +80,8 @@
              "--data" data
              "--log-format" "json"
              "--log" (str "info" (some->> (:node-log test) (str ",")))]
-            (when-not (:node-settings test)
-              ["--snapshot-entries" (:snapshot-entries (:tuning test) 500)])
+            (when (:tuning test)
+              ["--snapshot-entries" (:snapshot-entries (:tuning test))])
             (if joined?
               ["--join" (connection/endpoints test (remove #{node} (:nodes test)))]
               ["--peers" (founders test (or peers (:nodes test)))])

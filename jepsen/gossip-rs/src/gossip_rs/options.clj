@@ -75,10 +75,6 @@
     :validate [#(and % (<= 0.1 % 604800)) "must be a number from 0.1 to 604800"]]
    [nil "--long-faults"
     "Make some faults last 45 s, until the node is declared dead"]
-   [nil "--planner VERSION"
-    "4 adds longer faults and more limits [4 for combined, else 3]"
-    :parse-fn parse-long
-    :validate (from-1-to 4)]
    [nil "--schedule FILE" "Inject the faults of this schedule.edn or executed.edn"
     :id :schedule-file]
    [nil "--faults LIST" "Only these faults of the schedule, by number from 0, or none"]

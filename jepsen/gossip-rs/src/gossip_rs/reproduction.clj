@@ -20,14 +20,6 @@
                           (str name "=" (shell-quote value)))
                         [(get environment "GOSSIP_COMMAND" "lein run")])))
 
-(defn- planner
-  "A stored run of `combined` that names no planner used the first."
-  [{:keys [planner nemesis-name schedule-file]}]
-  (or planner
-      (when (and (not schedule-file)
-                 (str/includes? (str nemesis-name) "combined"))
-        1)))
-
 (defn- unless-default
   [default value]
   (when (not= default value)
@@ -42,7 +34,6 @@
    ["--concurrency" (:workers test (:concurrency test))]
    ["--rate" (:rate test)]
    ["--test-seed" (:test-seed test)]
-   ["--planner" (planner test)]
    ["--nemesis-interval" (:nemesis-interval test)]
    ["--overlap" (:overlap test)]
    ["--long-faults" (:long-faults test)]

@@ -72,7 +72,6 @@
          "--concurrency"      (:concurrency options)
          "--rate"             (:rate options)
          "--test-seed"        (:test-seed options)
-         "--planner"          (:planner options)
          "--nemesis-interval" (:nemesis-interval options)
          "--overlap"          (:overlap options)
          "--long-faults"      (:long-faults options)
@@ -94,7 +93,7 @@
 (defn plan
   "Plans a run, or throws a usage error. The plan has:
 
-    :workload :nemesis :seed :digest :planner :lease-ms
+    :workload :nemesis :seed :digest :lease-ms
     :planned-as        the nemesis as `gossip-verify` knows it
     :schedule          the nemesis's steps
     :beginnings        for each step that ends a fault, the step that began it
@@ -102,7 +101,7 @@
     :records-syncs?    whether the nodes need disks that can lose power or be slow
     :large-writes      the sizes of the requests that fill narrow links, in bytes
     :quiet-phase       its :tries and :interval-ms, or nil in a short run
-    :tuning            the nodes' :snapshot-entries and :env, from planner 4 on
+    :tuning            the nodes' :snapshot-entries and :env
     :node-settings     the operator's :flags, :env and :election-timeout-ms, with
                        :notes on them. They replace the tuning
     :fault-points?     whether the schedule arms fault points

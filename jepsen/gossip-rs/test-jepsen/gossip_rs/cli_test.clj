@@ -145,7 +145,6 @@
     "test --time-limit 4900"       #"heap.*JEPSEN_HEAP=6g"
     "test --node-log warn"         #"must be debug, trace"
     "test --repeat 0"              #"must be a whole number from 1"
-    "test --planner 5"             #"must be a whole number from 1 to 4"
     "test --nemesis-interval 0"    #"must be a number from 0.1"
     "test --old-bin nowhere"       #"is not an executable file"
     "test --bin nowhere"           #"is not an executable file"

@@ -31,10 +31,3 @@
   (is (= "lein run" (invocation {"GOSSIP_BIN_DIR" ""})))
   (is (= "GOSSIP_BIN_DIR='my build' bin/run"
          (invocation {"GOSSIP_BIN_DIR" "my build", "GOSSIP_COMMAND" "bin/run"}))))
-
-(deftest combined-names-its-planner
-  (is (re-find #" --planner 2$" (command {:nemesis-name "combined", :planner 2})))
-  (is (re-find #" --planner 1$" (command {:nemesis-name "combined"}))
-      "stored by an earlier release")
-  (is (not (re-find #"--planner"
-                    (command {:nemesis-name "combined", :schedule-file "s.edn"})))))

@@ -28,7 +28,7 @@ fn run(input: &[u8]) -> bool {
 }
 
 fn seeds() -> Vec<Vec<u8>> {
-    let planner = Planner { version: Planner::NEWEST, ..Planner::default() };
+    let planner = Planner::default();
     let nemeses = Nemesis::matrix().chain([Nemesis::Upgrade]);
     let planned = nemeses.zip(0..).map(|(nemesis, seed)| planner.build(nemesis, seed, SHAPE).to_edn());
     let custom = r#"[{:at 1 :f :custom :value {:name "restart" :round 0 :nodes ["n1"] :effects []}}]"#;

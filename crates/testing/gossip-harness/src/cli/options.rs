@@ -63,10 +63,6 @@ pub struct CommonArgs {
     /// Make some faults last 45 s, long enough for log compaction and failure detection to occur
     #[arg(long)]
     pub long_faults: bool,
-    /// The planner version; 4 adds longer faults and more limits. Use 1 for a `combined` seed that names none
-    /// [default: 4 for `combined`, else 3]
-    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..=i64::from(Planner::NEWEST)))]
-    pub planner: Option<u32>,
     /// Inject the faults of this schedule.edn instead of planning them
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nemesis_interval", "overlap", "long_faults"])]
     pub schedule: Option<PathBuf>,
@@ -139,8 +135,6 @@ impl CommonArgs {
     /// Same as [`RunArgs::spec`].
     pub fn spec(&self, workload: Kind, nemesis: Nemesis, seed: u64) -> Result<Spec, String> {
         let nodes = self.nodes.as_ref().map_or(nemesis.default_nodes(), Nodes::count);
-        // Released lines with a stored schedule name no planner either.
-        let planned = if self.schedule.is_some() { Nemesis::None } else { nemesis };
 
         let spec = Spec {
             workload,
@@ -152,7 +146,6 @@ impl CommonArgs {
             seed,
             faults: self.faults.as_ref().map(|numbers| numbers.iter().flatten().copied().collect()),
             planner: Planner {
-                version: self.planner.unwrap_or(Planner::default_version(planned)),
                 interval_ms: self.nemesis_interval,
                 overlap: self.overlap,
                 long_faults: self.long_faults,
@@ -275,7 +268,6 @@ mod tests {
             ("--long-faults", "--time-limit 45"),
             ("--nemesis-interval 60", "--time-limit 45"),
             ("--nemesis fault-points,kill --overlap", "fault-points: cannot be used"),
-            ("--nemesis combined,kill --planner 1 --overlap", "--overlap"),
             ("--schedule /nonexistent", "--schedule /nonexistent"),
             ("--mutant journal-no-sync --nemesis kill", "needs --nemesis power-loss"),
             ("--mutant journal-no-sync --nemesis slow-disk", "needs --nemesis power-loss"),
@@ -352,16 +344,11 @@ mod tests {
     }
 
     #[test]
-    fn the_printed_command_names_the_planner_and_its_options() {
+    fn the_printed_command_has_the_planners_options() {
         let folder = tempfile::tempdir().unwrap();
         let stored = folder.path().join("schedule.edn");
         std::fs::write(&stored, spec("--nemesis combined").unwrap().schedule().to_edn()).unwrap();
         for (line, printed) in [
-            ("--nemesis combined", "--planner 4"),
-            ("--nemesis kill --planner 4", "--planner 4"),
-            ("--nemesis combined --planner 3", "--planner 3"),
-            ("--nemesis combined --planner 2", "--planner 2"),
-            ("--nemesis combined --planner 1", "--planner 1"),
             ("--nemesis kill,pause --overlap --long-faults --nemesis-interval 2.5 --time-limit 200", "-interval 2.5"),
             (&format!("--schedule {}", stored.display()), "--schedule"),
         ] {

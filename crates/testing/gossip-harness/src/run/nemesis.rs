@@ -10,12 +10,13 @@ use anyhow::{Context, Result};
 use gossip_check::faults::{Effect, Fault, HEAL, starts};
 use gossip_check::history::Value;
 use gossip_testkit::calls::Duplicates;
+use gossip_testkit::record::coverage::Coverage;
+use gossip_testkit::record::finding::NodeFailure;
 use gossip_testkit::record::recorder::Recorder;
 use gossip_testkit::schedule::{Action, FaultTarget, Schedule, Skew, SlowNodes, node_name};
 use tokio::time::{Instant, sleep_until};
 
 use self::links::OnLinks;
-use self::transfers::Transfers;
 use crate::cluster::Cluster;
 use crate::load::gate::PauseBarrier;
 use crate::run::verdict::Steps;
@@ -34,7 +35,9 @@ pub struct Nemesis {
     partition: Option<OnLinks>,
     narrow_links: Option<OnLinks>,
     client_fault: Option<OnLinks>,
-    transfers: Option<Transfers>,
+    /// Counts the correct transfers of the leadership.
+    coverage: Coverage,
+    wrong_transfers: Vec<NodeFailure>,
     has_slow_disk: bool,
     has_damaged: bool,
     /// The workers to pause, as recorded in the history.
@@ -97,7 +100,13 @@ fn possibly_hit(action: &Action, before: &[(bool, bool)], after: &[(bool, bool)]
 
 impl Nemesis {
     /// A nemesis for this schedule. It pauses workers at `gate`, and turns `duplicates` on and off.
-    pub fn new(schedule: &Schedule, recorder: Recorder, gate: PauseBarrier, duplicates: Duplicates) -> Self {
+    pub fn new(
+        schedule: &Schedule,
+        recorder: Recorder,
+        coverage: Coverage,
+        gate: PauseBarrier,
+        duplicates: Duplicates,
+    ) -> Self {
         let steps = Steps { planned: schedule.steps.len(), ..Steps::default() };
         Nemesis {
             recorder,
@@ -106,7 +115,8 @@ impl Nemesis {
             partition: None,
             narrow_links: None,
             client_fault: None,
-            transfers: None,
+            coverage,
+            wrong_transfers: Vec::new(),
             has_slow_disk: false,
             has_damaged: false,
             stalled: None,

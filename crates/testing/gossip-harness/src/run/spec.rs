@@ -285,9 +285,6 @@ impl Spec {
     }
 
     fn check_overlap(&self) -> Result<(), String> {
-        if self.planner.overlap && self.planner.version_for(self.nemesis) == Some(1) {
-            return Err("--overlap: needs --planner 2 or later if the list includes combined".into());
-        }
         let parts = self.nemesis.parts();
         let overlaps = self.planner.overlap || parts.contains(&Nemesis::Combined);
         if parts.contains(&Nemesis::FaultPoints) && (overlaps || self.old_bin.is_some()) {
@@ -351,18 +348,18 @@ impl Spec {
 
     /// Whether two node faults must be active at the same time for the run to be valid.
     pub fn must_overlap(&self) -> bool {
-        self.replay.is_none() && self.faults.is_none() && self.planner.overlaps_node_faults(self.nemesis)
+        self.replay.is_none() && self.faults.is_none() && self.nemesis.parts().contains(&Nemesis::Combined)
     }
 
     /// The nodes' sizes and limits.
     pub fn tuning(&self) -> Tuning {
-        if self.planner.tests_limits() { Tuning::draw_with_limits(self.seed) } else { Tuning::draw(self.seed) }
+        Tuning::draw_with_limits(self.seed)
     }
 
     /// Like [`Spec::tuning`], with the election timeout of a local run. That varies only under `combined`, because
     /// other runs have long periods in which the leader must be stable, which is promised only for the default.
     fn local_tuning(&self) -> Tuning {
-        let varies = self.planner.tests_limits() && self.nemesis == Nemesis::Combined;
+        let varies = self.nemesis == Nemesis::Combined;
         if varies { self.tuning().with_election_timeout(self.seed) } else { self.tuning() }
     }
 
@@ -401,11 +398,6 @@ impl Spec {
         self.settings.as_ref()?.election_timeout_ms()
     }
 
-    /// The planner version that repeats this run. With a stored schedule, it still selects the tuning.
-    pub fn named_planner(&self) -> Option<u32> {
-        self.planner.version_for(self.nemesis).filter(|_| self.replay.is_none() || self.planner.tests_limits())
-    }
-
     /// The command that repeats this run.
     pub fn command(&self) -> String {
         let mut line = format!(
@@ -422,9 +414,6 @@ impl Spec {
 
         if let Some(replay) = &self.replay {
             line += &format!(" --schedule {}", quoted(&replay.path));
-        }
-        if let Some(version) = self.named_planner() {
-            line += &format!(" --planner {version}");
         }
         if let Some(interval_ms) = self.planner.interval_ms {
             line += &format!(" --nemesis-interval {}", interval_ms as f64 / 1000.0);

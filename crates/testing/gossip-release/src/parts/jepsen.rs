@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::Result;
-use gossip_testkit::schedule::Planner;
 
 use super::cluster;
 use super::record::Record;
@@ -29,9 +28,6 @@ fn execute(runner: &mut Runner, out: &Path, settings: &Settings, run: &Run, is_r
     let seed = plan::seed_for(&settings.master_seed, ["jepsen"].into_iter().chain(key.iter().map(String::as_str)));
     let mut options = run.options(ROOT);
     options.extend(["--test-seed".into(), seed.to_string()]);
-    if !run.is_acceptance() {
-        options.extend(["--planner".into(), Planner::NEWEST.to_string()]);
-    }
     if settings.programs != Programs::Built {
         // Jepsen takes gossipctl and the scanner from the same folder.
         options.extend(["--bin".into(), format!("{ROOT}{}/gossip-worker", programs::folder(&settings.programs))]);

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use anyhow::Result;
 use gossip_check::judge::Validity;
 use gossip_testkit::record::result::RunResult;
-use gossip_testkit::schedule::Planner;
 use serde::Deserialize;
 
 use super::cluster;
@@ -67,8 +66,7 @@ fn try_once(settings: &Settings, run: &Run, name: &str) -> Result<Attempt> {
     let file = process::new_path(out, &format!("{name}.json"))?;
     let program = format!("{}/gossip-verify", programs::folder(&settings.programs));
     let mut command = process::command(&program);
-    let planner = Planner::NEWEST.to_string();
-    let mut arguments = ["test-all", "--test-seed", master_seed, "--planner", &planner].map(str::to_owned).to_vec();
+    let mut arguments = ["test-all", "--test-seed", master_seed].map(str::to_owned).to_vec();
     arguments.extend(run.options(""));
     command.args(&arguments).arg("--store").arg(out.join("local")).arg("--result-file").arg(&file);
     let exit = process::run_quietly(command, &out.join(format!("{name}.log")))?;

@@ -32,7 +32,7 @@ fn a_violation_is_not_hidden_by_other_runs() {
     assert_line(&checkout.expect(1, THREE_RUNS), "nightly: master seed 7, results in out");
     checkout.assert_row(
         "jepsen|crash-recovery|none|3|1361063881|INVALID|#|S1 12, failed:L 1, failed:S2 1|violated: L S2|jepsen/gossip-rs/bin/run test \
-         --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 *--test-seed 1361063881 --planner 4",
+         --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 *--test-seed 1361063881",
     );
     checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|repeated after * (no fault / took effect); no fault / took effect|*");
     checkout.assert_row("jepsen|crash-recovery|flaky-links|3|*|valid|*");

@@ -105,7 +105,7 @@ fn any_seven_nights_run_the_nine_workloads_under_the_six_nemeses_on_one_archive(
         "partition-random-halves partition-random-node kill-random-node pause-random-node clock-skew combined";
     for workload in &Kind::ALL[..9] {
         for nemesis in nemeses.split(' ') {
-            let pair = format!("test --workload {} --nemesis {nemesis} * --planner *", workload.name());
+            let pair = format!("test --workload {} --nemesis {nemesis} *", workload.name());
             assert_line(&checkout.read("calls"), &pair);
         }
     }

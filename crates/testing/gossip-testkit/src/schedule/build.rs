@@ -154,7 +154,6 @@ impl Plan {
             Nemesis::ClockSkewStrong => self.skew(at, STRONG_SKEW_PPM),
             Nemesis::Membership => self.membership(at),
             Nemesis::FlakyLinks => self.flaky(at),
-            Nemesis::Combined => self.combined(at),
             Nemesis::DamageDisk => self.damage(at),
             Nemesis::PowerLoss => self.power_loss(at),
             Nemesis::Upgrade => self.upgrade(at),
@@ -162,6 +161,7 @@ impl Plan {
             Nemesis::NarrowLinks => self.narrow_links(at),
             Nemesis::FaultPoints => self.fault_at_point(at),
             Nemesis::Custom => self.custom(at),
+            Nemesis::Combined => unreachable!("it is planned one kind of fault at a time"),
             Nemesis::Reconfigure => unreachable!("its changes are planned after all other faults"),
             Nemesis::Turns(_) => unreachable!("a list of nemeses is planned one nemesis at a time"),
         }
@@ -404,20 +404,6 @@ impl Plan {
             self.during(at, length, Action::StartPartition(PartitionShape::Isolate(who), how), Action::StopPartition);
         }
         length
-    }
-
-    /// `combined` in planner version 1: one node fault, and one clock or client fault.
-    fn combined(&mut self, at: u64) -> u64 {
-        let first = match (self.round + self.rng.below(3)) % 6 {
-            0 => self.kill(at),
-            1 => self.pause(at),
-            2 => self.isolate(at),
-            3 => self.asymmetric(at),
-            4 => self.membership(at),
-            _ => self.halves(at),
-        };
-        let second = if self.rng.chance(50) { self.skew(at + 200, MILD_SKEW_PPM) } else { self.client_only(at + 200) };
-        first.max(second + 200)
     }
 
     pub(super) fn client_only(&mut self, at: u64) -> u64 {

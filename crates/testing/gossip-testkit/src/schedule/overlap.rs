@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::build::{LONG_FAULT_MS, Plan, Shape};
 use super::nemeses::Track;
-use super::{Action, Nemesis, PartitionShape, Schedule, Step};
+use super::{Action, Nemesis, PartitionShape, Planner, Schedule, Step};
 use crate::rng::Stream;
 
 /// A `combined` run of this length gets a long fault even if none was requested.
@@ -19,17 +19,6 @@ const LONG_RUN_MS: u64 = 120_000;
 const ELECTION_MS: u64 = 1_000;
 /// The percentage of faults that are extended. It is low, so that the cluster usually has a majority.
 const EXTENDED_PERCENT: u64 = 15;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Options {
-    pub(super) interval_ms: Option<u64>,
-    pub(super) long_faults: bool,
-    pub(super) custom_effects: bool,
-    /// Whether `combined` includes slow disks.
-    pub(super) slow_disks: bool,
-    /// Whether some faults outlast the bounds of availability.
-    pub(super) extends: bool,
-}
 
 impl Track {
     /// The name of the track's random stream. Stored seeds depend on these names.
@@ -101,7 +90,7 @@ struct Program {
 }
 
 /// The steps of `combined`, and of the other nemeses in its list.
-pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
+pub(super) fn combined(planner: Planner, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
     let mut rng = Stream::new(seed, "combined-2");
     let mut programs = programs(nemesis, &mut rng, period.start);
 
@@ -133,30 +122,27 @@ pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Sha
     }
 
     let mut long = [Track::Links, Track::Kills, Track::Pauses];
-    if options.long_faults {
+    if planner.long_faults {
         stagger_long_faults(&mut programs, &long);
     } else if shape.time_limit_ms >= LONG_RUN_MS {
         rng.shuffle(&mut long);
         programs.entry(long[0]).or_default().long_round = Some(2);
     }
 
-    // Drawn last, so that the other faults are the same with and without slow disks.
-    if options.slow_disks {
-        let start = period.start + rng.between(500, 4 * shape.lease_ms);
-        programs.entry(Track::Disks).or_insert(Program { start, ..Program::default() }).turns.push(Turn::SlowDisk);
-    }
+    let start = period.start + rng.between(500, 4 * shape.lease_ms);
+    programs.entry(Track::Disks).or_insert(Program { start, ..Program::default() }).turns.push(Turn::SlowDisk);
 
-    draw(options, &programs, seed, shape, period.end)
+    draw(planner, &programs, seed, shape, period.end)
 }
 
 /// The steps of a list of nemeses that overlap.
-pub(super) fn list(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
+pub(super) fn list(planner: Planner, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
     let mut programs = programs(nemesis, &mut Stream::new(seed, "overlap"), period.start);
-    if options.long_faults {
+    if planner.long_faults {
         let tracks: Vec<Track> = programs.keys().copied().collect();
         stagger_long_faults(&mut programs, &tracks);
     }
-    draw(options, &programs, seed, shape, period.end)
+    draw(planner, &programs, seed, shape, period.end)
 }
 
 /// The tracks of the specified nemeses. A membership change comes first, while the cluster can commit it.
@@ -177,28 +163,28 @@ fn stagger_long_faults(programs: &mut BTreeMap<Track, Program>, tracks: &[Track]
     }
 }
 
-fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape: Shape, end: u64) -> Vec<Step> {
+fn draw(planner: Planner, programs: &BTreeMap<Track, Program>, seed: u64, shape: Shape, end: u64) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for (&track, program) in programs {
         let (outages, tolerated) = match track {
             // A removal needs a majority of the other nodes.
             Track::Members => (outages(&steps, shape.nodes), shape.nodes.saturating_sub(3) / 2),
             // A restart would end a kill or a pause.
-            Track::Custom if options.custom_effects => (halts(&steps, shape.nodes), 0),
+            Track::Custom if planner.custom_effects => (halts(&steps, shape.nodes), 0),
             _ => (Vec::new(), 0),
         };
         let feasible = |at: u64| next_moment(&outages, tolerated, at);
 
-        let mut plan = Plan::new(track.stream(seed), shape, options.interval_ms);
+        let mut plan = Plan::new(track.stream(seed), shape, planner.interval_ms);
         let mut at = program.start;
         for (number, turn) in program.turns.iter().cycle().enumerate() {
             at = feasible(at);
             plan.round = (number / program.turns.len()) as u64;
             let since_long = program.long_round.and_then(|long_round| plan.round.checked_sub(long_round));
-            let is_due = since_long.is_some_and(|rounds| rounds == 0 || (options.long_faults && rounds % 4 == 0));
+            let is_due = since_long.is_some_and(|rounds| rounds == 0 || (planner.long_faults && rounds % 4 == 0));
             plan.is_long = is_due && at + LONG_FAULT_MS + 500 <= end;
             // Slow disks last longer anyway.
-            if options.extends && track != Track::Disks {
+            if track != Track::Disks {
                 plan.maybe_extend(at, EXTENDED_PERCENT);
             }
 
@@ -261,7 +247,6 @@ fn next_moment(outages: &[(Range<u64>, usize)], tolerated: usize, mut at: u64) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedule::Planner;
 
     const SHAPE: Shape = Shape { nodes: 5, workers: 10, time_limit_ms: 300_000, lease_ms: 2_000 };
 

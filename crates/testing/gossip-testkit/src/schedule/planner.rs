@@ -13,11 +13,8 @@ pub(super) const LEAD_OUT_MS: u64 = 500;
 const EXTENDED_PERCENT: u64 = 35;
 
 /// The options that decide how faults are arranged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planner {
-    /// Versions 1 to 3 differ only in `combined`: 1 pairs one node fault with a clock or client fault, 2 schedules each
-    /// kind independently, and 3 adds slow disks. Version 4 [tests limits](Planner::tests_limits) under every nemesis.
-    pub version: u32,
     /// The mean length of faults and of the time between them.
     pub interval_ms: Option<u64>,
     /// Whether the nemeses of a list overlap instead of alternating.
@@ -28,45 +25,7 @@ pub struct Planner {
     pub custom_effects: bool,
 }
 
-impl Default for Planner {
-    fn default() -> Self {
-        Planner {
-            version: Planner::UNNAMED,
-            interval_ms: None,
-            overlap: false,
-            long_faults: false,
-            custom_effects: false,
-        }
-    }
-}
-
 impl Planner {
-    /// The highest version.
-    pub const NEWEST: u32 = 4;
-    /// Released reproduction lines name no version unless their nemesis is `combined`. They mean this one.
-    const UNNAMED: u32 = 3;
-
-    /// The version if the user names none.
-    pub fn default_version(nemesis: Nemesis) -> u32 {
-        if is_combined(nemesis) { Planner::NEWEST } else { Planner::UNNAMED }
-    }
-
-    /// The version, if a run of this nemesis depends on it.
-    pub fn version_for(&self, nemesis: Nemesis) -> Option<u32> {
-        (is_combined(nemesis) || self.version > Planner::UNNAMED).then_some(self.version)
-    }
-
-    /// Whether some faults and calms outlast the bounds of availability,
-    /// and the seed selects more of the nodes' limits.
-    pub fn tests_limits(&self) -> bool {
-        self.version >= 4
-    }
-
-    /// Whether every schedule of this nemesis has two node faults at the same time.
-    pub fn overlaps_node_faults(&self, nemesis: Nemesis) -> bool {
-        is_combined(nemesis) && self.version >= 2
-    }
-
     /// The shortest time limit in which each nemesis of a list injects a fault.
     pub fn cycle_ms(&self, nemesis: Nemesis, lease_ms: u64) -> u64 {
         if let Some(others) = nemesis.beside_reconfigure() {
@@ -97,26 +56,16 @@ impl Planner {
             let others = self.build(others, seed, Shape { time_limit_ms, ..shape });
             let changes = reconfigure::steps(seed, shape.nodes, period, &others);
             [others.steps, changes].concat()
-        } else if self.overlaps_node_faults(nemesis) {
-            overlap::combined(self.options(), nemesis, seed, shape, period)
-        } else if self.overlap && nemesis.parts().len() > 1 && !is_combined(nemesis) {
-            overlap::list(self.options(), nemesis, seed, shape, period)
+        } else if nemesis.parts().contains(&Nemesis::Combined) {
+            overlap::combined(*self, nemesis, seed, shape, period)
+        } else if self.overlap && nemesis.parts().len() > 1 {
+            overlap::list(*self, nemesis, seed, shape, period)
         } else {
             self.in_turns(nemesis, seed, shape, period.end)
         };
         // A stable sort: a fault's end stays before the next fault's start at the same offset.
         steps.sort_by_key(|step| step.at_ms);
         Schedule { steps }
-    }
-
-    fn options(&self) -> overlap::Options {
-        overlap::Options {
-            interval_ms: self.interval_ms,
-            long_faults: self.long_faults,
-            custom_effects: self.custom_effects,
-            slow_disks: self.version >= 3,
-            extends: self.tests_limits(),
-        }
     }
 
     fn in_turns(&self, nemesis: Nemesis, seed: u64, shape: Shape, end: u64) -> Vec<Step> {
@@ -132,7 +81,7 @@ impl Planner {
             plan.is_long = self.long_faults && plan.round.is_multiple_of(3) && fits(true);
             let waiting = parts.len().saturating_sub(turn + 1) as u64;
             plan.reserved_ms = waiting * (LONGEST_CALM_MS + self.longest_fault(self.long_faults, shape.lease_ms));
-            let extends = self.tests_limits() && self.interval_ms.is_none();
+            let extends = self.interval_ms.is_none();
             if extends {
                 plan.maybe_extend(at, EXTENDED_PERCENT);
             }
@@ -142,10 +91,6 @@ impl Planner {
         }
         plan.steps
     }
-}
-
-fn is_combined(nemesis: Nemesis) -> bool {
-    nemesis.parts().contains(&Nemesis::Combined)
 }
 
 #[cfg(test)]
@@ -283,59 +228,42 @@ mod tests {
     #[test]
     fn released_seeds_keep_their_schedules() {
         let shape = Shape { nodes: 5, ..SHAPE };
-        let hash = |planner: Planner, nemeses: &[Nemesis]| {
-            let all: String = nemeses.iter().map(|&nemesis| planner.build(nemesis, 4242, shape).to_edn()).collect();
-            Schedule { steps: Vec::new() }.digest(&all)
-        };
-        let mut others: Vec<Nemesis> = Nemesis::matrix()
-            .filter(|n| ![Nemesis::Combined, Nemesis::PowerLoss, Nemesis::PartitionRing, Nemesis::SlowDisk].contains(n))
-            .filter(|n| ![Nemesis::NarrowLinks, Nemesis::FaultPoints].contains(n))
-            .collect();
-        others.extend([Nemesis::Upgrade, Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves])]);
-        assert_eq!(hash(Planner::default(), &others), "0503eb6d1b1e8edc");
-        assert_eq!(hash(Planner { version: 1, ..Planner::default() }, &[Nemesis::Combined]), "5ef421da126361f4");
-        assert_eq!(hash(Planner::default(), &[Nemesis::PowerLoss, Nemesis::PartitionRing]), "31de582bb5747fe3");
-        let lists = [Nemesis::Combined, Nemesis::turns(&[Nemesis::Combined, Nemesis::PowerLoss])];
-        assert_eq!(hash(Planner { version: 2, ..Planner::default() }, &lists), "171199fa5edcd547");
+        let nemeses = Nemesis::matrix().chain([Nemesis::Upgrade]);
+        let all: String = nemeses.map(|nemesis| build(nemesis, 4242, shape).to_edn()).collect();
+        assert_eq!(Schedule { steps: Vec::new() }.digest(&all), "d3b7287b4b20c0c4");
     }
 
     #[test]
-    fn a_default_run_slows_the_leader_for_20_seconds_then_all_nodes_and_a_follower() {
+    fn slow_disk_slows_the_leader_for_20_seconds_then_all_nodes_and_a_follower() {
         use {FaultTarget as T, SlowNodes as S};
         for seed in 0..50 {
-            let schedule = build(Nemesis::SlowDisk, seed, Shape { time_limit_ms: 45_000, ..SHAPE });
+            let schedule = build(Nemesis::SlowDisk, seed, SHAPE);
             let slowed = schedule.steps.iter().filter_map(|step| match step.action {
                 Action::SlowDisk(slow, 50..=2_000) => Some(slow),
                 _ => None,
             });
             let slowed: Vec<SlowNodes> = slowed.collect();
-            assert!(matches!(slowed[..], [S::One(T::Leader(_)), S::All, S::One(T::Follower(_))]), "{seed}: {slowed:?}");
+            assert!(
+                matches!(slowed[..3], [S::One(T::Leader(_)), S::All, S::One(T::Follower(_))]),
+                "{seed}: {slowed:?}"
+            );
             assert_eq!(lengths(&schedule)[..2], [20_000, 12_000]);
         }
     }
 
     #[test]
-    fn version_4_has_faults_that_outlast_the_bounds_beside_short_ones() {
+    fn some_faults_outlast_the_bounds_and_most_are_short() {
         for nemesis in [Nemesis::PauseRandomNode, Nemesis::KillRandomNode, Nemesis::PowerLoss, Nemesis::Combined] {
-            let percent_extended = |version| {
-                let planner = Planner { version, ..Planner::default() };
-                let schedules: Vec<Schedule> = (0..30).map(|seed| planner.build(nemesis, seed, SHAPE)).collect();
-                assert!(schedules.iter().flat_map(|all| &all.steps).all(|step| step.at_ms <= SHAPE.time_limit_ms));
-                let lengths: Vec<u64> = schedules.iter().flat_map(lengths).collect();
-                100 * lengths.iter().filter(|ms| **ms > 8_000).count() / lengths.len()
-            };
-            // The slow disks of `combined` are long in both versions.
-            let before = percent_extended(3);
-            assert!(before == 0 || nemesis == Nemesis::Combined, "{}: {before}", nemesis.name());
-            let after = percent_extended(4);
-            assert!((before + 4..50).contains(&after), "{}: {after}", nemesis.name());
+            let lengths: Vec<u64> = (0..30).flat_map(|seed| lengths(&build(nemesis, seed, SHAPE))).collect();
+            let percent_extended = 100 * lengths.iter().filter(|ms| **ms > 8_000).count() / lengths.len();
+            assert!((4..50).contains(&percent_extended), "{}: {percent_extended}", nemesis.name());
         }
     }
 
     #[test]
     fn extended_faults_leave_time_for_every_nemesis_of_a_list() {
         let list = Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::NarrowLinks, Nemesis::SlowDisk]);
-        let planner = Planner { version: 4, ..Planner::default() };
+        let planner = Planner::default();
         for seed in 0..100 {
             let time_limit_ms = planner.cycle_ms(list, SHAPE.lease_ms) + 200 * seed;
             assert_eq!(planner.build(list, seed, Shape { time_limit_ms, ..SHAPE }).nemesis(), list, "{seed}");
@@ -355,16 +283,10 @@ mod tests {
     fn every_option_fits_a_time_limit_of_one_cycle_and_long_faults_occur() {
         let list = Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::Membership, Nemesis::DamageDisk]);
         for nemesis in Nemesis::matrix().skip(1).chain([list]) {
-            for options in 0..8 * Planner::NEWEST {
+            for options in 0..8 {
                 let is_on = |bit: u32| options >> bit & 1 == 1;
                 let interval_ms = is_on(0).then_some(7_000);
-                let planner = Planner {
-                    interval_ms,
-                    long_faults: is_on(1),
-                    overlap: is_on(2),
-                    version: 1 + options / 8,
-                    ..Planner::default()
-                };
+                let planner = Planner { interval_ms, long_faults: is_on(1), overlap: is_on(2), ..Planner::default() };
 
                 let limit = planner.cycle_ms(nemesis, SHAPE.lease_ms);
                 for seed in 0..10 {

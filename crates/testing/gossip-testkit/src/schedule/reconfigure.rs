@@ -227,12 +227,7 @@ mod tests {
     fn the_shortest_run_wipes_the_founder_of_three_nodes_and_has_every_kind_of_step() {
         for nemesis in [Nemesis::Reconfigure, with_kills_and_partitions()] {
             for seed in 0..400 {
-                let planner = Planner {
-                    version: Planner::NEWEST,
-                    overlap: seed & 1 != 0,
-                    long_faults: seed & 2 != 0,
-                    ..Planner::default()
-                };
+                let planner = Planner { overlap: seed & 1 != 0, long_faults: seed & 2 != 0, ..Planner::default() };
                 let time_limit_ms = planner.cycle_ms(nemesis, SHAPE.lease_ms) + 10_000 * (seed % 3);
                 let nodes = if seed & 4 == 0 { 3 } else { 5 };
                 let schedule = planner.build(nemesis, seed, Shape { nodes, time_limit_ms, ..SHAPE });

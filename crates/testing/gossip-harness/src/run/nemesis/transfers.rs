@@ -1,28 +1,17 @@
 //! Transfers the leadership while the nodes' clocks are skewed, so that leases pass from one clock to another.
 
 use gossip_check::faults::Fault;
-use gossip_testkit::record::coverage::{Coverage, TRANSFER};
+use gossip_testkit::record::coverage::TRANSFER;
 use gossip_testkit::record::finding::NodeFailure;
 use tokio::time::timeout;
 
 use super::{Nemesis, STEP_TIMEOUT_UNDER_FAULTS, edn};
 use crate::cluster::Cluster;
 
-#[derive(Debug)]
-pub(super) struct Transfers {
-    coverage: Coverage,
-    violations: Vec<NodeFailure>,
-}
-
 impl Nemesis {
-    /// Adds a transfer to each clock skew, and counts the correct ones in `coverage`.
-    pub fn enable_transfers(&mut self, coverage: Coverage) {
-        self.transfers = Some(Transfers { coverage, violations: Vec::new() });
-    }
-
     /// The wrong responses to transfers.
     pub fn violations(&self) -> &[NodeFailure] {
-        self.transfers.as_ref().map_or(&[], |transfers| &transfers.violations)
+        &self.wrong_transfers
     }
 
     /// Does nothing during another fault: a transfer to a faulty node causes an outage that no bound allows for.
@@ -31,12 +20,11 @@ impl Nemesis {
         if has_link_fault || self.is_disturbed(cluster) {
             return;
         }
-        let Some(transfers) = &mut self.transfers else { return };
         // Invariant A5 allows an election after a custom step.
         self.recorder.nemesis(Fault::Custom.start(), edn("{:name :transfer :nodes [] :effects []}"), None);
         match timeout(STEP_TIMEOUT_UNDER_FAULTS, cluster.transfer_leadership()).await {
-            Ok(Some(Ok(()))) => transfers.coverage.checked(TRANSFER),
-            Ok(Some(Err(violation))) => transfers.violations.push(violation),
+            Ok(Some(Ok(()))) => self.coverage.checked(TRANSFER),
+            Ok(Some(Err(violation))) => self.wrong_transfers.push(violation),
             Ok(None) | Err(_) => {}
         }
     }

@@ -153,8 +153,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         rate: metadata.rate,
         seed: metadata.seed,
         faults: metadata.faults,
-        // The planner version matters only for a run without a stored reproduction command.
-        planner: Planner { version: 1, ..Planner::default() },
+        planner: Planner::default(),
         replay: None,
         mutant: metadata.mutant,
         worker: metadata.worker,

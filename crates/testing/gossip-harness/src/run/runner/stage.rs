@@ -197,12 +197,8 @@ impl<'a> Stage<'a> {
     }
 
     fn nemesis(&self, shared: &Shared) -> Nemesis {
-        let mut nemesis =
-            Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
-        if self.run.spec.planner.tests_limits() {
-            nemesis.enable_transfers(self.coverage.clone());
-        }
-        nemesis
+        let Shared { gate, duplicates, .. } = shared;
+        Nemesis::new(&self.run.schedule, self.recorder.clone(), self.coverage.clone(), gate.clone(), duplicates.clone())
     }
 
     /// Executes the schedule, until the time limit or an interruption. Returns the seconds since `begun`.
