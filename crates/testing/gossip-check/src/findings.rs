@@ -45,6 +45,10 @@ pub struct Findings {
     pub broken: Vec<Broken>,
     /// Descriptions of the cases that could not be decided.
     pub unsure: Vec<String>,
+    /// The runs that the replay left out, each with the call that it could not place.
+    pub unplaced: Vec<String>,
+    /// Whether the history shows shards of those runs. Their responses were then not fully checked.
+    pub has_unplaced_shards: bool,
     /// The invariant that an undecided response may violate.
     pub suspected: Option<Invariant>,
     pub rollbacks: Vec<Rollback>,
@@ -57,11 +61,15 @@ pub struct Findings {
 impl Findings {
     /// The validity is unknown if no response was checked.
     pub fn validity(&self) -> Validity {
-        match (self.broken.is_empty(), self.unsure.is_empty() && self.count > 0) {
+        match (self.broken.is_empty(), self.is_decided() && self.count > 0) {
             (false, _) => Validity::False,
             (true, false) => Validity::Unknown,
             (true, true) => Validity::True,
         }
+    }
+
+    pub(crate) fn is_decided(&self) -> bool {
+        self.unsure.is_empty() && !self.has_unplaced_shards
     }
 
     pub(crate) fn violations(&self, of: Invariant) -> impl Iterator<Item = Violation> {

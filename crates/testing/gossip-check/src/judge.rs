@@ -283,7 +283,7 @@ fn compare_with_model(facts: &Facts<'_>, options: &Options) -> Result<(Findings,
 
 /// Lets the search try what the replay could not decide. It checks less than the replay, so only its violations count.
 fn with_search(mut found: Findings, facts: &Facts<'_>, limits: Limits) -> Findings {
-    if !found.unsure.is_empty()
+    if !found.is_decided()
         && let Ok(parts) = Partitions::of(facts)
     {
         found.broken.extend(parts.search(limits).broken);
@@ -353,7 +353,16 @@ fn check_linearizability(found: &Findings, is_replayed: bool) -> Check {
     tally.report(Rule::Model, found.violations(Invariant::L));
 
     let mut check = Check { validity: found.validity(), ..Check::new(Invariant::L, tally, false, None) };
-    if !found.unsure.is_empty() {
+    if !found.unplaced.is_empty() {
+        let note = format!("runs that the replay left out: {}", found.unplaced.join("; "));
+        if found.has_unplaced_shards {
+            check.fail_with_doubt(Rule::Undecided, Doubt::Unexplained, note);
+        } else {
+            check.note = Some(note);
+        }
+    }
+    // Without the other runs, the replay may be unable to explain a first fence. The call above is then the cause.
+    if !found.unsure.is_empty() && !found.has_unplaced_shards {
         let why = if is_replayed { "undecided because of unanswered calls" } else { "gave up" };
         check.fail_with_doubt(Rule::Undecided, Doubt::Unexplained, format!("{why}: {}", found.unsure.join("; ")));
     }

@@ -11,6 +11,7 @@
 mod events;
 mod hints;
 mod order;
+mod placement;
 mod play;
 mod possible;
 mod refused;
@@ -49,22 +50,27 @@ pub(crate) fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
     })
 }
 
-/// Replays a history. Returns `None` if a response lacks its log index, or a run's creation is not recorded.
+/// Replays a history. Returns `None` if it is one without log indexes.
+/// A run that cannot be replayed is left out, and listed in [`Findings::unplaced`].
 ///
 /// # Errors
 /// The ops are not a valid history, or a call lacks a required key.
 pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, HistoryError> {
     let mut calls = calls(ops)?;
     calls.retain(|call| is_of_service(call.f()));
-    if !events::is_complete(&calls) {
+    if !placement::has_indexes(&calls) {
         return Ok(None);
     }
+    let unplaced = placement::unplaced_runs(&calls);
+    calls.retain(|call| !unplaced.contains_key(&events::run_of(call)));
 
     calls.iter().try_for_each(check_answer_keys)?;
     let events = events::events(&calls)?;
     let logs = unanswered::by_run(&calls, &events)?;
 
     let mut found = Findings { count: events.len() as u64, ..Findings::default() };
+    found.unplaced = unplaced.values().map(|run| run.cause.clone()).collect();
+    found.has_unplaced_shards = unplaced.values().any(|run| run.has_shards);
     found.broken = order::check(&events, rates_are_sane);
     if !found.broken.is_empty() {
         found.rollbacks = order::rollbacks(&events);
@@ -76,7 +82,9 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     // choice of outcomes that explains every response.
     let mut stopped = HashMap::new();
     if !witness::needs_no_guess(&events) {
-        let refutation = refutation::refute(&events, &logs);
+        // The deletion of a run that was left out raises the first fence of later shards by an unknown amount.
+        let highest_floor = if unplaced.is_empty() { 0 } else { u64::MAX };
+        let refutation = refutation::refute(&events, &logs, highest_floor);
         found.broken.extend(refutation.broken);
         if !found.broken.is_empty() {
             stopped = refutation.stopped;

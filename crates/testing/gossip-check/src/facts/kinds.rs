@@ -63,7 +63,7 @@ pub(crate) fn finds_nothing(call: &Call<'_>) -> bool {
 }
 
 /// The rejection reason, if the state machine rejected the call based on its state.
-/// Only the linearizability search uses this; it ignores unknown reasons.
+/// It ignores unknown reasons.
 pub(crate) fn refusal(call: &Call<'_>) -> Option<String> {
     const OF_THE_STATE: [&str; 9] =
         ["run-", "shard-", "lease-", "cursor-", "fence-", "split-", "op-id-conflict", "no-shard-free", "not-owner"];

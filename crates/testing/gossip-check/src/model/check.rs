@@ -1,5 +1,6 @@
 //! Compares a response with the model's, and identifies the invariant that a difference violates.
 
+use super::encoding::{cursor, read_cursor};
 use super::{Answer, Expected, Logged, Service};
 use crate::guarantees::Invariant::{self, L, S1, S2, S3, S4, S5, S7, S8};
 use crate::history::Value;
@@ -56,7 +57,8 @@ pub fn wrong(id: Invariant, what: impl Into<String>) -> Checked {
 pub fn same(expected: &Value, seen: &Value) -> Checked {
     for (key, id) in KEYS {
         let Some(must) = expected.get(key) else { continue };
-        let is = seen.get(key).unwrap_or(&Value::Nil);
+        let with_token = (key == "cursor").then(|| cursor(read_cursor(seen).as_ref()));
+        let is = with_token.as_ref().or(seen.get(key)).unwrap_or(&Value::Nil);
         if must != is {
             return wrong(id, format!(":{key} is {is}, but must be {must}"));
         }

@@ -36,7 +36,7 @@ fn number(number: u64) -> Value {
 }
 
 /// A cursor without a token is written as its key.
-fn cursor(cursor: Option<&Cursor>) -> Value {
+pub(super) fn cursor(cursor: Option<&Cursor>) -> Value {
     match cursor {
         Some(Cursor { key, token }) if !token.is_empty() => {
             Value::map([("key", bytes(key)), ("token", Value::hex_key(token))])
@@ -136,7 +136,7 @@ impl Mutation {
         };
         let reason = || Id::from(value.some("reason").and_then(Value::name).unwrap_or_default());
         let write = |write| -> Read<Mutation> { Ok(Mutation::Write(held()?, write)) };
-        let moved = || value.some("cursor").map(read_cursor);
+        let moved = || read_cursor(value);
 
         let mutation = match f {
             "create-run" => Mutation::CreateRun { metadata: read_bytes(value.get("metadata")) },
@@ -224,11 +224,16 @@ pub(crate) fn read_bytes(value: Option<&Value>) -> Bytes {
     value.map(|value| value.as_hex_key().unwrap_or_else(|| text(value))).unwrap_or_default().into()
 }
 
-pub(crate) fn read_cursor(value: &Value) -> Cursor {
-    match value.get("key") {
-        Some(key) => Cursor { key: read_bytes(Some(key)), token: read_bytes(value.get("token")) },
-        None => Cursor { key: read_bytes(Some(value)), token: Bytes::default() },
+/// The cursor of a request, a grant or a shard's record.
+/// The Jepsen tier records its token beside it, as the `:ids` that it contains, four bytes each.
+pub(crate) fn read_cursor(fields: &Value) -> Option<Cursor> {
+    let cursor = fields.some("cursor")?;
+    if let Some(key) = cursor.get("key") {
+        return Some(Cursor { key: read_bytes(Some(key)), token: read_bytes(cursor.get("token")) });
     }
+    let ids = fields.get("ids").and_then(Value::items).unwrap_or_default();
+    let token = ids.iter().filter_map(Value::as_i64).flat_map(|id| (id as u32).to_be_bytes()).collect();
+    Some(Cursor { key: read_bytes(Some(cursor)), token })
 }
 
 pub(crate) fn read_range(value: &Value) -> Range {

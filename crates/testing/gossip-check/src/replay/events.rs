@@ -1,6 +1,6 @@
 //! Turns calls into events, in the order of the log.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use crate::history::{Call, HistoryError, Name, Op, Value, name};
 use crate::model::{Id, Missing, Mutation, Request};
@@ -106,17 +106,6 @@ pub(super) fn unheard<'a>(call: &Call<'a>) -> Option<&'a [Value]> {
 
 pub(super) fn is_read(f: &str) -> bool {
     matches!(f, "read-run" | "read-shard")
-}
-
-/// A replay needs the log index of every response and the creation of every run.
-pub(super) fn is_complete(calls: &[Call<'_>]) -> bool {
-    let runs = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<Name<'_>> {
-        calls.iter().filter(|call| is_wanted(call)).filter_map(|call| call.input("run").map(name)).collect()
-    };
-    let answers = || calls.iter().filter(|call| call.ok());
-    answers().next().is_some()
-        && runs(|call| call.ok()).is_subset(&runs(|call| call.f() == "create-run"))
-        && answers().all(|call| call.completion.is_some_and(|op| place(op, "index").is_some()))
 }
 
 pub(super) fn run_of(call: &Call<'_>) -> Id {

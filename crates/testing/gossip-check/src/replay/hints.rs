@@ -106,7 +106,7 @@ impl<'a> SeenCheckpoints<'a> {
         for event in events.iter().filter(|event| logs.contains_key(&event.run)) {
             let grant = is_grant(event.call.f()).then(|| event.answer());
             let shown = records(event.call).map(|(_, record)| record).chain(grant);
-            seen.extend(shown.filter_map(|value| Some((&event.run, read_cursor(value.some("cursor")?)))));
+            seen.extend(shown.filter_map(|value| Some((&event.run, read_cursor(value)?))));
         }
         let mut checkpoints = SeenCheckpoints::default();
         for open in logs.values().flat_map(|log| &log.unanswered).filter(|open| !open.has_succeeded) {

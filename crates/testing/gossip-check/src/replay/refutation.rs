@@ -28,13 +28,17 @@ pub(super) struct Refutation {
     pub(super) stopped: HashMap<Id, usize>,
 }
 
-pub(super) fn refute<'a>(events: &'a [Event<'a>], logs: &'a HashMap<Id, RunLog<'a>>) -> Refutation {
+/// `highest_floor` is the highest first fence that a shard can have before the first of these events' deletions.
+pub(super) fn refute<'a>(
+    events: &'a [Event<'a>],
+    logs: &'a HashMap<Id, RunLog<'a>>,
+    mut highest_floor: u64,
+) -> Refutation {
     let mut found = Refutation::default();
     let mut service = Service::default();
     let mut runs: HashMap<Id, Doubts<'a>> = HashMap::new();
     let mut changes = LastChanges::default();
     let mut deletions = lost_deletions(logs);
-    let mut highest_floor = 0;
     let mut progress = Progress::start("responses searched for violations", Some(events.len()));
 
     for (at, event) in events.iter().enumerate() {

@@ -186,7 +186,8 @@ fn add_calls(runs: &mut HashMap<Id, RunLog<'_>>, calls: &[Call<'_>], completed: 
     for call in calls.iter().filter(|call| !call.failed()) {
         let name = run_of(call);
         let Some(run) = runs.get_mut(&name) else { continue };
-        let sizes = ["cursor", "start", "end"].map(|key| call.output(key).map_or(0, |value| value.to_string().len()));
+        let sizes =
+            ["cursor", "ids", "start", "end"].map(|key| call.output(key).map_or(0, |value| value.to_string().len()));
         run.largest = run.largest.max(sizes.iter().sum());
         match call.f() {
             "delete-run" => run.kept_until = run.kept_until.min(completed.before(call.time()).0),

@@ -3,13 +3,15 @@
 
 use crate::facts::{is_grant, made};
 use crate::history::{Call, HistoryError, Value, name};
-use crate::model::{Bytes, Cursor, Id, Missing, Mutation, Range, Status, Write, read_bytes, read_cursor, read_range};
+use crate::model::{Bytes, Cursor, Id, Missing, Mutation, Range, Status, read_bytes, read_cursor, read_range};
 
 /// The shard's fields in a response. An outer `None` means that the field was not recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Observed {
     /// The highest lease clock seen on any shard before the call was sent.
     pub(super) clock: u64,
+    /// The lease clock of the response. The call took effect no later.
+    pub(super) latest: Option<u64>,
     pub(super) status: Option<Option<Status>>,
     pub(super) fence: Option<u64>,
     pub(super) worker: Option<Option<Id>>,
@@ -26,13 +28,12 @@ impl Observed {
     /// Reads a shard record or a grant.
     pub(super) fn of_record(record: &Value) -> Self {
         let bound = |key| record.get(key).map(|bound| read_bytes(Some(bound)));
-        let cursor = || record.some("cursor").map(|cursor| with_ids(read_cursor(cursor), record));
         Observed {
             status: record.some("status").map(status),
             fence: natural(record.get("fence")),
             worker: record.get("worker").map(|worker| (!worker.is_nil()).then(|| name(worker).into())),
             deadline: natural(record.get("deadline")),
-            cursor: record.get("cursor").map(|_| cursor()),
+            cursor: record.get("cursor").map(|_| read_cursor(record)),
             start: bound("start"),
             end: bound("end"),
             ..Observed::default()
@@ -61,12 +62,6 @@ pub(super) fn status(value: &Value) -> Option<Status> {
     Status::ALL.into_iter().find(|status| name(value).eq_ignore_ascii_case(status.name()))
 }
 
-/// The Jepsen tier records a cursor token as the `:ids` that it contains, four bytes each.
-fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
-    let Some(ids) = beside.get("ids").and_then(Value::items).filter(|_| cursor.token.is_empty()) else { return cursor };
-    Cursor { token: ids.iter().filter_map(Value::as_i64).flat_map(|id| (id as u32).to_be_bytes()).collect(), ..cursor }
-}
-
 /// The call's mutation, or `None` for a read.
 pub(super) fn mutation(call: &Call<'_>) -> Result<Option<Mutation>, HistoryError> {
     let sent = &call.invoke.value;
@@ -75,9 +70,5 @@ pub(super) fn mutation(call: &Call<'_>) -> Result<Option<Mutation>, HistoryError
         let worker = call.output("worker").cloned().unwrap_or_else(|| "".into());
         Mutation::read(call.f(), &sent.clone().with("lease-ms", 0).with("worker", worker))
     });
-    let mut mutation = read.map_err(|key| key.of(call))?;
-    if let Some(Mutation::Write(_, Write::Checkpoint(cursor) | Write::Complete(Some(cursor)))) = &mut mutation {
-        *cursor = with_ids(cursor.clone(), sent);
-    }
-    Ok(mutation)
+    read.map_err(|key| key.of(call))
 }

@@ -13,7 +13,7 @@ pub(super) struct State {
     /// The shard's state. An empty worker name means that the lease holder is not yet known.
     pub(super) shard: Shard,
     pub(super) unknown: Unknown,
-    /// The lease clock value at the last grant or renewal that recorded one.
+    /// The lease clock value at the last grant or renewal, or a lower bound for it.
     pub(super) clock: u64,
 }
 
@@ -127,7 +127,10 @@ impl State {
     fn execute(&mut self, step: &Step, observed: &Observed) -> Result<Vec<Range>, StepError> {
         let State { shard, unknown, clock } = self;
         let earliest = observed.clock.max(*clock);
-        let now = observed.granted.unwrap_or(earliest);
+        // A grant cannot precede the end of the last lease.
+        let last_lease = shard.lease.as_ref().filter(|_| matches!(step, Step::Grant(_)));
+        let free_from = last_lease.map_or(0, |lease| lease.deadline);
+        let now = observed.granted.unwrap_or(earliest.max(free_from));
         // Assume the shortest lease. Only the response's deadline reveals its real length.
         let at = Moment { now, latest: u64::MAX, assume_live: true };
         let lease_ms = 1;
@@ -136,11 +139,7 @@ impl State {
         match step {
             Step::Make(_) => unless(Some("shard-exists"))?,
             Step::Grant(worker) => {
-                unless(shard.refuses_grant(Moment {
-                    now: observed.granted.unwrap_or(u64::MAX),
-                    assume_live: false,
-                    ..at
-                }))?;
+                unless(shard.refuses_grant(Moment { assume_live: false, ..at }))?;
                 shard.grant(at, worker, lease_ms);
             }
             Step::Unpark => {
@@ -164,7 +163,10 @@ impl State {
         }
 
         must(earliest <= now, S1, "the lease clock goes backwards")?;
-        *clock = observed.granted.unwrap_or(*clock);
+        must(observed.latest.is_none_or(|latest| now <= latest), S1, "an earlier lease had not ended by then")?;
+        if observed.granted.is_some() || free_from > *clock {
+            *clock = now;
+        }
         if let Some((lease, deadline)) = shard.lease.as_mut().zip(observed.deadline) {
             lease.learn_deadline(deadline);
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::across::Maxima;
-use super::observed::Observed;
+use super::observed::{Observed, natural};
 use super::operations::{Operation, Recorded};
 use super::part::Partition;
 use super::shard::{ShardModel, State, Step, Unknown};
@@ -91,6 +91,7 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Maxima
         found.count += 1;
         let mut observed = Observed::of_answer(call);
         observed.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
+        observed.latest = call.completion.and_then(|op| natural(op.ext.get("log")?.get("clock")));
         if call.f() == "split-replace" {
             observed.cursor = made(call).next().and_then(|(first_child, _)| first_cursor(parts.get(&first_child)?));
         }

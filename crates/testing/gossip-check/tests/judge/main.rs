@@ -11,4 +11,5 @@ mod released;
 mod synthetic;
 mod table;
 mod unanswered;
+mod unplaced;
 mod wgl;

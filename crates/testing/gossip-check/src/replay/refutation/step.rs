@@ -380,8 +380,7 @@ impl<'a> Step<'_, 'a> {
 
 /// The free shard that a grant's response describes, without its fence.
 fn granted_shard(grant: &Value) -> Shard {
-    let cursor = grant.some("cursor").map(read_cursor);
-    Shard { cursor, ..Shard::new(read_range(grant), 0, read_bytes(grant.get("metadata"))) }
+    Shard { cursor: read_cursor(grant), ..Shard::new(read_range(grant), 0, read_bytes(grant.get("metadata"))) }
 }
 
 fn first_child_number(split: &Event<'_>) -> Option<u64> {
