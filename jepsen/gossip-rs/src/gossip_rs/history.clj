@@ -5,9 +5,13 @@
     :in, :out       the value of its invocation, and that of an :ok completion
     :error, :log    from its completion
     :from, :to      positions in the history. A call without a response never ends
-    :began, :ended  times in nanoseconds")
+    :began, :ended  times in nanoseconds"
+  (:require
+   [clojure.string :as str]))
 
-(def ^:private never Long/MAX_VALUE)
+(def never
+  "The end of a call without a response."
+  Long/MAX_VALUE)
 
 (defn- begin
   [position {:keys [f value time]}]
@@ -50,6 +54,20 @@
   "The operations that need a lease."
   #{:renew :checkpoint :release :complete :park :split-replace :split-residual})
 
+(def shard-mutations
+  (-> #{:unpark :skip} (into grants) (into writes)))
+
+(def run-mutations
+  #{:create-run :register :start-run :set-run-limit :complete-run :fail-run :cancel-run
+    :delete-run})
+
+(def mutations
+  (into shard-mutations run-mutations))
+
+(def evictable
+  "The operations whose responses a shard's op log keeps only for a while."
+  (disj shard-mutations :complete :skip :split-replace :split-residual))
+
 (defn ok?
   [call]
   (= :ok (:type call)))
@@ -82,6 +100,11 @@
 (defn shard
   [{:keys [in out]}]
   (or (:shard out) (:shard in)))
+
+(defn ^:excuse root
+  "The registered shard from which a shard descends. Children are named ROOT~N."
+  [shard]
+  (first (str/split shard #"~")))
 
 (defn fence
   [{:keys [in out]}]
@@ -129,12 +152,16 @@
   [{:keys [in out]}]
   (some #(or (:stale %) (:stale? %)) [in out]))
 
+(defn fresh?
+  "Whether a call is a read, other than a stale one."
+  [{:keys [f], :as call}]
+  (and (#{:read-shard :read-run} f)
+       (not (stale? call))))
+
 (defn fresh-read?
   "Whether a call is a successful read, other than a stale one."
-  [{:keys [f], :as call}]
-  (and (ok? call)
-       (#{:read-shard :read-run} f)
-       (not (stale? call))))
+  [call]
+  (and (ok? call) (fresh? call)))
 
 (defn records
   "Each shard record that a fresh read returned, as [call record]."
@@ -144,6 +171,12 @@
                  :read-shard [(assoc out :shard (shard call))]
                  :read-run   (:shards out))]
     [call record]))
+
+(defn running-maxima
+  "For each element, the one with the highest `k` up to it."
+  [k elements]
+  (when (seq elements)
+    (reductions (partial max-key k) elements)))
 
 (def ^:dynamic ^:private *on-violation*
   (constantly nil))

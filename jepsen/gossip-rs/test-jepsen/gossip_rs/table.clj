@@ -11,8 +11,8 @@
    [gossip-rs.checker.guarantees.fencing :as fencing]
    [gossip-rs.checker.guarantees.split-coverage :as split-coverage]
    [gossip-rs.checker.guarantees.terminal-states :as terminal-states]
-   [gossip-rs.checker.model :as model]
    [gossip-rs.checker.nodes :as nodes]
+   [gossip-rs.checker.outcomes :as outcomes]
    [gossip-rs.checker.shard-history :as shard-history]
    [gossip-rs.checker.watch :as watch]
    [gossip-rs.edits :refer [accepted after at during rejected request response unanswered unsent]]
@@ -69,105 +69,36 @@
 (def current-write (request stale-write :fence 2))
 (def renewal (request (assoc current-write :f :renew) :cursor nil))
 (def late-release (assoc late-write :f :release))
-(def early-takeover (response takeover :granted 27642))
+(def early-takeover (response takeover :granted 27642, :deadline 29642))
 (def other-grant (request takeover :op-id "other"))
 
 (defn- with-first-shard
   [read k value]
   (assoc-in read [:out :shards 0 k] value))
 
-(def ^:private model-rows
-  [(fails #'model/grant #"acquire: the shard is done" [:release :complete]
-          #(until (assoc release :f %) regrant))
-   (fails #'model/grant #"live for another 1 ms" [27643 27642]
-          #(until (response takeover :granted %)))
-   (fails #'model/grant #"live for another 1 ms" [28658 28659]
-          #(until (response (accepted renewal) :deadline %) (unsent late-write) takeover))
-   (fails #'model/grant #"fence 2, which does not follow 2" [3 2]
-          #(until (response takeover :fence %)))
-   (fails #'model/grant #"cursor nil instead of" ["06666725" nil]
-          #(until (response takeover :cursor %)))
-   (fails #'model/write #"checkpoint: the shard is done" [identity accepted]
-          #(until (% write-after-end)))
-   (fails #'model/write #"checkpoint: the shard is cancelled" [identity accepted]
-          #(until (% write-after-cancellation)))
-   (fails #'model/write #"fence 1, but the shard has 2" [2 1]
-          #(until (accepted (request stale-write :fence %))))
-   (fails #'model/write #"the lease has ended" [25281 25282]
-          #(until (at checkpoint %)))
-   (fails #'model/write #"moves the cursor back" ["06666725" "06666724"]
-          #(until (accepted (request current-write :cursor %))))
-   (fails #'model/unless-parked #"skip: the shard is active" [:park :release]
-          #(until (assoc park :f %) skip))
-   (fails #'model/unless-parked #"unpark: the shard is active" [:park :release]
-          #(until (assoc park :f %) (assoc skip :f :unpark)))
-   (fails #'model/read-record #"shows the status" [:done :parked]
-          #(until (response read-of-done :status %)))
-   (fails #'model/read-record #"shows the fence" [1 2]
-          #(until (response read-of-done :fence %)))
-   (fails #'model/read-record #"shows the cursor" [nil "00"]
-          #(until (response read-of-done :cursor %)))
-   (fails #'model/read-record #"shows the holder" [nil "w0"]
-          #(until (response read-of-done :worker %)))
-   (unknown :evidence #"^0 shards" [[grant] []] identity)])
-
-(def ^:private refusal-rows
-  [(fails #'model/refusal #"lease-expired does not apply" [2 1]
-          #(until (request late-write :fence %)))
-   (fails :lease-expired #"lease-expired does not apply" [27643 27642]
-          #(until (at late-write %)))
-   (fails :lease-held #"lease-held does not apply" [27642 27643]
-          #(until (at (rejected takeover :lease-held) %)))
-   (fails :fence-mismatch #"fence-mismatch does not apply" [1 2]
-          #(until (request stale-write :fence %)))
-   (fails :cursor-regression #"cursor-regression does not apply" ["06666724" "06666725"]
-          #(until (rejected (request current-write :cursor %) :cursor-regression)))
-   (fails :shard-terminal #"shard-terminal does not apply" [:complete :park]
-          #(until (assoc completion :f %) write-after-end))
-   (fails :shard-parked #"shard-parked does not apply" [:park :release]
-          #(until (assoc release :f %) (rejected regrant :shard-parked)))
-   (fails :shard-not-parked #"shard-not-parked does not apply" [:release :park]
-          #(until (assoc park :f %) (rejected skip :shard-not-parked)))])
-
-(def ^:private model-excuse-rows
-  [;; Only a shard's first fence is free.
-   (fails #'model/fence? #"fence 4, which does not follow 2" [grant takeover]
-          #(until (response % :fence 4)))
-   ;; Only a child may begin with a cursor, and only in its first response.
-   (fails #'model/cursor? #"instead of nil" [child-grant grant]
-          #(until (response % :cursor "04")))
-   (fails #'model/cursor? #"instead of \"04\"" ["04" "05"]
-          #(until (response child-grant :cursor "04")
-                  (after child-grant (request read-of-done
-                                              :shard "lifecycle-1~2", :status :active
-                                              :worker "w13", :cursor %))))
-   (fails #'model/possibly-live? #"the lease has ended" [unanswered unsent]
-          #(until (% renewal) (accepted late-write)))
-   (fails #'model/possibly-live? #"the lease has ended" [unanswered accepted]
-          #(until (response (% renewal) :deadline 27821) (accepted late-write)))
-   (fails #'h/possible? #"live for another 1 ms" [unanswered unsent]
-          #(until (% late-release) early-takeover))
+(def ^:private knossos-rows
+  "`gossip-rs.differential-test` covers the rules of the models. These are the excuses."
+  [(unknown :evidence #"^0 shards" [[grant] []] identity)
+   (fails #'h/possible? #"refused with lease-held" [unanswered unsent]
+          #(until (% late-release) (at early-takeover 27642)))
    (fails #'h/stale? #"shows the status" [true false]
           #(until (request read-of-done :status :parked, :stale? %)))
-   (fails #'shard-history/lost-grants #"does not follow 2" [unanswered unsent]
-          #(until (% (after late-write other-grant)) (response takeover :fence 4)))
-   (fails #'shard-history/lost-grants #"does not follow 2" [during after]
-          #(until (unanswered (% takeover other-grant)) (response takeover :fence 4)))
-   (fails #'shard-history/lost-grants #"lease-held does not apply" [unanswered unsent]
-          #(until (% (after late-write other-grant)) (rejected takeover :lease-held)))
-   (fails #'shard-history/lost-grants #"live for another 1 ms" [27643 27642]
-          #(until (unanswered (after late-write other-grant)) (response takeover :granted %)))
-   ;; A response is a replay if its effect is in an earlier log entry.
-   (fails #'shard-history/effect-clock #"the lease has ended" [254 255]
-          #(until (assoc-in (at checkpoint 25282) [:log :effect] %)))
-   (fails #'shard-history/request-effects #"complete: the shard is done" [358 359]
+   (fails #'outcomes/first-successes #"complete: .* refused with shard-terminal" [358 359]
           #(until (update (after completion completion) :log assoc :index 359, :effect %)))
-   (fails #'shard-history/undecided? #"fence-mismatch does not apply" [nil 26891]
-          #(until (at current-write %)))
-   (fails #'shard-history/may-be-over-limit? #"lease-held does not apply" ["lifecycle" "side-0"]
-          #(until (request (first-of :set-run-limit) :run %) (rejected takeover :lease-held)))
-   (fails #'shard-history/may-be-over-limit? #"shard-parked does not" [:lease-held :shard-parked]
-          #(until (request (first-of :set-run-limit) :run "lifecycle") (rejected takeover %)))])
+   (fails #'outcomes/decided? #"must be refused|does not apply" [unsent identity]
+          #(until (% current-write)))
+   (fails #'shard-history/lost-grants #"shows the fence 4" [unanswered unsent]
+          #(until (% (after late-write (request other-grant :lease-ms 500)))
+                  (response takeover :fence 4)))
+   (fails #'shard-history/lost-grants #"shows the fence 4|lease-held" [837 838]
+          #(until (unanswered (after late-write (request other-grant :lease-ms %)))
+                  (response takeover :fence 4)))
+   (fails #'shard-history/unseen-creations #"refused with shard-not-found" [unanswered unsent]
+          #(until (% split) child-grant))
+   (fails #'shard-history/first-fences #"shows the fence 4" [during after]
+          #(vector (first-of :create-run) registration
+                   (unanswered (% registration (request (call 338) :run "lifecycle")))
+                   (response grant :fence 4)))])
 
 (def ^:private elle-rows
   [(fails #'elle/anomaly-violations #"L .* show G-single-item-realtime" [[14000026] []]
@@ -176,7 +107,7 @@
           #(until (response takeover :ids %)))
    (fails #'elle/foreign-ids #"no worker wrote to it: 1" [[14000026] [14000026 1]]
           #(until (response takeover :ids %)))
-   (fails #'elle/root #"no worker wrote to it: 14000026" [[14000014] [14000026]]
+   (fails #'h/root #"no worker wrote to it: 14000026" [[14000014] [14000026]]
           #(until checkpoint (response child-grant :ids %)))
    (fails #'h/merge-retries #"show G1a" [unanswered unsent]
           #(until (% stale-write) (response takeover :ids [14000026 14000029])))
@@ -197,35 +128,40 @@
   "Two sections on main-3 that overlap by these nanoseconds. The first has fence 2."
   [nanoseconds second-fence]
   (let [later (call 1840)]
-    (until (response (call 172) :left (+ (:entered (:out later)) nanoseconds))
-           (request later :fence second-fence))))
+    [(response (call 172) :left (+ (:entered (:out later)) nanoseconds), :believed-until h/never)
+     (request later :fence second-fence, :worker "w1")
+     grant
+     release
+     regrant]))
 
 (def ^:private s1-rows
   [(fails #'exclusivity/lease-overlap #"S1 .* granted 1 ms before" [27643 27642]
           #(until (response takeover :granted %)))
    (fails #'exclusivity/lease-overlap #"granted 1 ms before" [28658 28659]
           #(until (response (accepted renewal) :deadline %) takeover))
-   (fails #'exclusivity/belief-overlap #"still relied" [0 1]
+   (fails #'exclusivity/interval-overlaps #"still did" [0 1]
           #(until (believed-after regrant takeover %) takeover))
    (fails #'exclusivity/shared-fences #"belongs to two workers" ["w13" "w1"]
           #(until (after takeover (request takeover :worker %))))
-   (fails #'exclusivity/section-overlaps #"in their sections at once" [0 1]
+   (fails #'exclusivity/interval-overlaps #"still did" [0 1]
           #(sections % 8))
-   (fails #'exclusivity/section-overlaps #"in their sections at once" [2 3]
+   (fails #'exclusivity/interval-overlaps #"still did" [2 3]
           #(sections 1 %))
+   (fails #'exclusivity/clock-regression #"went back by 1 ms" [27821 27820]
+          #(until late-write (at takeover %)))
    (fails #'exclusivity/may-release? #"granted 1 ms before" [unanswered unsent]
           #(until (% late-release) early-takeover))
    (fails #'exclusivity/may-release? #"granted 1 ms before" [:park :split-residual]
           #(until (accepted (assoc late-write :f %)) early-takeover))
    (fails #'exclusivity/released-before? #"granted 1 ms before" [during after]
           #(until early-takeover (accepted (% takeover (request late-release :op-id "other")))))
-   (fails #'exclusivity/relied-until #"still relied" [0 1]
+   (fails #'exclusivity/relied-until #"still did" [0 1]
           #(until (believed-after grant regrant 1000)
                   (assoc release :began (+ (:ended regrant) %))
                   regrant))
-   (fails #'guarantees/within-drift-margin? #"still relied" [1100001 1100000]
+   (fails #'guarantees/within-drift-margin? #"still did" [1100001 1100000]
           #(skewed % (until (believed-after regrant takeover 1) takeover)))
-   (fails #'guarantees/within-drift-margin? #"in their sections at once" [899999 900000]
+   (fails #'guarantees/within-drift-margin? #"still did" [899999 900000]
           #(skewed % (sections 1 8)))
    (fails #'guarantees/within-drift-margin? #"granted 1 ms before" [27643 27642]
           #(skewed 1200000 (until (response takeover :granted %))))])
@@ -259,6 +195,10 @@
           #(whole (% skip (response read-of-done :status :parked))))
    (fails #'terminal-states/repeated-ends #"ended twice" [{} {:op-id "other"}]
           #(whole (during completion (request completion %))))
+   (fails #'terminal-states/changed-responses #"got another response" [28658 28659]
+          #(whole (after takeover (response takeover :granted %))))
+   (fails #'terminal-states/refused-retries #"retried complete was refused" [during after]
+          #(whole (% completion (rejected completion :shard-terminal))))
    (fails #'terminal-states/early-deletions #"deleted before it had ended" [unanswered unsent]
           #(until (% cancellation) write-after-cancellation (call 338)))
    (fails #'terminal-states/early-deletions #"deleted before it had ended" [during after]
@@ -277,6 +217,10 @@
           #(whole (with-first-shard final-read :end %)))
    (fails #'split-coverage/check-read #"overlap-at" ["15555555" "15555556"]
           #(whole (with-first-shard final-read :end %)))
+   (fails #'split-coverage/repeated-shards #"lists main-1 twice" ["main-0" "main-1"]
+          #(whole (with-first-shard final-read :shard %)))
+   (fails #'split-coverage/overlapping-roots #"ranges overlap at 03333333" ["03333333" "03333334"]
+          #(until (assoc-in registration [:in :shards 0 :end] %) split))
    (fails #'split-coverage/registered-before? #"cover .*15555554" [unanswered identity]
           #(whole (% (after split (request registration :run "main", :shards [], :op-id "other")))
                   (with-first-shard final-read :end "15555554")))])
@@ -406,7 +350,7 @@
 
 (def rows
   "By the path to a verdict in the run's results."
-  {[:linearizable]   (concat model-rows refusal-rows model-excuse-rows)
+  {[:linearizable]   knossos-rows
    [:elle]           elle-rows
    [:guarantees]     evidence-rows
    [:guarantees :S1] s1-rows

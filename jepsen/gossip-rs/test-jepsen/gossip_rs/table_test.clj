@@ -8,7 +8,6 @@
    [gossip-rs.checker :as checker]
    [gossip-rs.checker.elle :as elle]
    [gossip-rs.checker.knossos :as knossos]
-   [gossip-rs.checker.model :as model]
    [gossip-rs.core :as core]
    [gossip-rs.fixtures :as fixtures]
    [gossip-rs.options :as options]
@@ -99,4 +98,4 @@
   (force checkers)
   (let [subjects  (set (map :subject (mapcat val table/rows)))
         bad-lines (str/split-lines (slurp (io/resource "bad-log-lines.txt")))]
-    (is (empty? (remove subjects (concat (tagged-functions) model/refusals bad-lines))))))
+    (is (empty? (remove subjects (concat (tagged-functions) bad-lines))))))

@@ -30,6 +30,10 @@
   []
   (sort (.listFiles (io/file "../../histories/db78c04/valid"))))
 
+(defn bad-files
+  []
+  (sort (.listFiles (io/file "../../histories/bad"))))
+
 (defn bad-history
   [name]
   (read-history (io/file "../../histories/bad" (str name ".edn"))))

@@ -17,11 +17,6 @@
   (:import
    (jepsen.history Op)))
 
-(defn- ^:excuse root
-  "Children are named ROOT~N."
-  [shard]
-  (first (str/split shard #"~")))
-
 (defn- appended-id
   [call]
   (when (= :checkpoint (:f call))
@@ -38,10 +33,10 @@
 
 (defn- ^:check foreign-ids
   [writers reads]
-  (let [roots (update-vals writers root)]
+  (let [roots (update-vals writers h/root)]
     (for [[call lists] reads
           [shard ids]  lists
-          :let         [foreign (remove (comp #{(root shard)} roots) ids)]
+          :let         [foreign (remove (comp #{(h/root shard)} roots) ids)]
           :when        (seq foreign)]
       (h/violation "L"
                    (str shard ": shows checkpoints that no worker wrote to it: "

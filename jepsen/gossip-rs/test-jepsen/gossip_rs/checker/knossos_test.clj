@@ -2,6 +2,7 @@
   (:require
    [clojure.java.io :as io]
    [clojure.test :refer [deftest is]]
+   [gossip-rs.checker.guarantees :as guarantees]
    [gossip-rs.checker.knossos :as knossos]
    [gossip-rs.fixtures :as fixtures]
    [knossos.wgl :as wgl])
@@ -23,12 +24,21 @@
     (is (empty? (:violations (knossos/check (fixtures/read-history file) 5000 nil)))
         (str file))))
 
+(deftest each-example-of-a-violation-is-found
+  (doseq [file  (fixtures/bad-files)
+          ;; One request with effects on two shards violates only S5.
+          :when (re-find #"/S[12347]-(?!one-lost-claim)" (str file))
+          :let  [history (fixtures/read-history file)]]
+    (is (or (seq (:violations (knossos/check history 5000 nil)))
+            (seq (:violations (guarantees/check {:drift-margin-ppm 100000} history))))
+        (str file))))
+
 (deftest an-anomaly-is-explained-and-drawn
   (fixtures/with-folder
     (fn [folder]
       (let [history     (fixtures/sequential-history held (grant "b" 2 50))
             [violation] (:violations (knossos/check history 5000 (io/file folder "knossos")))]
-        (is (= "s: no order explains this acquire: the lease of a is live for another 60 ms"
+        (is (= "s: no order explains this acquire: it must be refused with lease-held"
                (:message violation)))
         (is (= [3] (:at violation)))
         (is (re-find #"<svg" (slurp (io/file folder (:picture violation)))))))))

@@ -18,13 +18,14 @@
     (is (< 50 (count results)))
     (doseq [[file result] results]
       (is (empty? (:violations result)) (str file)))
-    (is (= #{true :unknown} (set (map (comp :valid? second) results))))))
+    (doseq [id [:S1 :S2 :S3 :S4]]
+      (is (= #{true :unknown} (set (map (comp :valid? id second) results))) id))))
 
 (def ^:private violations
-  "The other bad histories are left to the replay."
+  "The other bad histories are left to Knossos."
   {"S1" ["belief-outlives-takeover" "claim-takes-held-shard" "grant-before-deadline"
          "grant-over-renewal" "long-lease-forgotten" "renewed-belief-outlives-takeover"
-         "same-worker-granted-twice" "sections-overlap"]
+         "same-worker-granted-twice" "section-in-anothers-belief" "sections-overlap"]
    "S2" ["complete-under-old-fence" "concurrent-grants-share-a-fence" "fence-goes-back"
          "fence-not-raised-on-takeover" "fence-reused-after-unpark"
          "renewal-of-old-fence" "stale-fence-accepted"]
@@ -33,7 +34,7 @@
          "done-reads-active" "done-run-with-parked-shard" "grant-after-cancel"
          "live-run-deleted" "register-after-end" "run-ends-twice"]
    "S4" ["children-overlap" "cut-elsewhere" "leaf-outside-of-roots" "read-shows-a-gap"
-         "read-shows-an-overlap" "residual-drops-the-cut-key" "residual-overlaps"
+         "read-shows-an-overlap" "residual-drops-the-cut-key" "residual-overlaps" "roots-overlap"
          "split-drops-the-cut-key" "three-children-with-a-gap"]})
 
 (deftest violations-are-found

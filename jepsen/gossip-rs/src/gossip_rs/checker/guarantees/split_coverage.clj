@@ -59,6 +59,20 @@
                       " instead of " (pr-str expected))
                  read))))
 
+(defn- ^:check repeated-shards
+  [{:keys [in out], :as read}]
+  (for [[shard listed] (frequencies (map :shard (:shards out)))
+        :when          (< 1 listed)]
+    (violation (str (:run in) ": a read lists " shard " twice") read)))
+
+(defn- ^:check overlapping-roots
+  [[run registrations]]
+  (let [successes (filter h/ok? registrations)
+        covered   (union (distinct (mapcat (comp :shards :in) successes)))]
+    (when (map? covered)
+      (apply violation (str run ": its registered ranges overlap at " (:overlap-at covered))
+             successes))))
+
 (defn check
   "A correct read counts as a check only if its run has had a split."
   [calls]
@@ -70,6 +84,8 @@
                            (filter (comp #{:split-replace :split-residual} :f)))
         split-runs    (set (map run splits))]
     (concat (map check-split splits)
+            (keep overlapping-roots registrations)
+            (mapcat repeated-shards (filter h/fresh-read? calls))
             (for [read  (filter h/fresh-read? calls)
                   :let  [registrations (registrations (run read))]
                   :when (and (= :read-run (:f read))

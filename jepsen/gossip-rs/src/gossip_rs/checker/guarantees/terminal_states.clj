@@ -56,7 +56,7 @@
   [ends calls]
   (for [{:keys [f in since], :as call} (filter h/ok? calls)
         :let  [end (ends (cond
-                           (or (h/grants f) (h/writes f) (#{:unpark :skip} f))
+                           (h/shard-mutations f)
                            (h/shard call)
 
                            (or (run-ends f) (#{:register :set-run-limit} f))
@@ -104,6 +104,27 @@
       (violation (str (:run in) ": has ended, but " (:shard record) " has not")
                  call))))
 
+(defn- ^:check changed-responses
+  "A retry gets the response of its effect. Only :believed-until is the client's own."
+  [calls]
+  (for [[_ tries] (group-by (juxt h/request (comp :effect :log))
+                            (filter #(and (h/ok? %) (pos? (:effect (:log %) 0))) calls))
+        :when     (next (distinct (map #(dissoc (:out %) :believed-until) tries)))
+        :let      [{:keys [f in], :as call} (first tries)]]
+    (apply violation (str (or (h/shard call) (:run in)) ": a retried " (name f)
+                          " got another response")
+           tries)))
+
+(defn- ^:check refused-retries
+  "The op log keeps the response that ended a shard for as long as the run exists."
+  [calls]
+  (for [[_ tries] (group-by (juxt :f :in) (filter #(and (shard-ends (:f %)) (:op-id (:in %))) calls))
+        success   (take 1 (filter h/ok? tries))
+        retry     tries
+        :when     (and (< (:to success) (:from retry))
+                       (= :shard-terminal (first (:error retry))))]
+    (violation (str (h/shard retry) ": a retried " (name (:f retry)) " was refused") success retry)))
+
 (defn check
   "The checks that count are the requests to ended shards and runs: each was
   either rejected, or is a violation."
@@ -113,6 +134,8 @@
     (->> (concat (late-mutations ends calls)
                  (late-reads ends calls)
                  (repeated-ends calls)
+                 (changed-responses calls)
+                 (refused-retries calls)
                  (early-deletions calls)
                  (unfinished-shards calls))
          (remove nil?)
