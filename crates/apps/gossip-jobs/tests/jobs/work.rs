@@ -25,7 +25,9 @@ fn a_short_shell_script_works_as_a_worker() {
     assert_eq!(found, ["10", "9", "Zoo", "a b", "ant", "m", "mouse", "zebra"]);
     assert_eq!(fixture.node.json("run get r")["status"], json!("done"));
     assert_eq!(fixture.shard("a")["cursor"]["key"], json!("ant"));
-    assert_eq!(err, "gossipctl: a completed\ngossipctl: b completed\n");
+    // A slow machine adds reports on the wait.
+    let events: Vec<_> = err.lines().filter(|line| !line.contains("waiting for a shard")).collect();
+    assert_eq!(events, ["gossipctl: a completed", "gossipctl: b completed"]);
 }
 
 #[test]
