@@ -65,6 +65,14 @@ pub(crate) fn identity_in(metadata: &MetadataMap) -> Option<ClusterIdentity> {
 }
 
 impl OwnCluster {
+    pub(crate) fn chosen(identity: ClusterIdentity) -> OwnCluster {
+        OwnCluster(Arc::new(Mutex::new(State { chosen: Chosen::new(identity), ..State::default() })))
+    }
+
+    pub(crate) fn identity(&self) -> Option<ClusterIdentity> {
+        self.lock().chosen.as_ref().map(|chosen| chosen.identity.clone())
+    }
+
     /// A copy that later changes do not affect.
     pub(crate) fn detached(&self) -> OwnCluster {
         OwnCluster(Arc::new(Mutex::new(State { chosen: self.lock().chosen.clone(), ..State::default() })))

@@ -57,7 +57,8 @@ pub struct Head {
 
 impl fmt::Display for Head {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Head { cluster, index, term, runs, shards, .. } = self;
+        let Head { index, term, runs, shards, .. } = self;
+        let cluster = self.identity.as_ref().unwrap_or(&self.cluster);
         write!(f, "{runs} runs with {shards} shards, as of entry {index} in term {term} of cluster {cluster}")
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use gossip_client::{Client, Consistency, Error, OpId, Options, STALL_LIMIT, Tls};
+use gossip_client::{Client, ClusterIdentity, Consistency, Error, OpId, Options, STALL_LIMIT, Tls};
 use gossip_common::DEFAULT_ENDPOINT;
 
 use crate::failure::Failure;
@@ -46,6 +46,9 @@ pub struct Global {
     /// Ask only this node, without retries or redirects
     #[arg(long, value_name = "HOST:PORT", global = true)]
     pub node: Option<String>,
+    /// Stay in this cluster (`cluster_identity` in --json) [default: the first that answers]
+    #[arg(long, value_name = "IDENTITY", value_parser = parse::cluster_identity, global = true)]
+    pub cluster_identity: Option<ClusterIdentity>,
     /// Read the node's local state, which may be out of date
     #[arg(long, global = true)]
     pub stale: bool,
@@ -82,7 +85,11 @@ impl Global {
                 Client::lazy_tls(endpoints.cloned().collect(), options, tls).map_err(invalid)?
             }
         };
-        Ok(client.with_stall_limit(STALL_LIMIT))
+        let client = client.with_stall_limit(STALL_LIMIT);
+        Ok(match self.cluster_identity.clone() {
+            Some(identity) => client.in_cluster(identity),
+            None => client,
+        })
     }
 
     /// A client whose reads follow `--at-least`.

@@ -16,12 +16,19 @@ pub(super) async fn init(client: &Client) -> Result<Report, Failure> {
     let waiting = statuses().find(|(_, status)| status.awaits_init);
     let with_data = statuses().find(|(_, status)| status.node_id != 0);
 
+    let founders: Vec<&str> =
+        statuses().filter(|(_, status)| status.awaits_init).map(|(endpoint, _)| endpoint.as_str()).collect();
+    if founders.len() > 1 {
+        let endpoints = founders.join(" and ");
+        return Err(Failure::Usage(format!("{endpoints} each wait for init; name only one of them in --endpoints")));
+    }
+
     let changed = match (waiting, with_data) {
         (Some((_, founder)), Some((endpoint, member))) => {
             let name = &founder.node;
             let message = format!(
                 "{name} founds no second cluster: {} at {endpoint} belongs to one. If {name} has lost its disk, run \
-                 `gossipctl replace {name}` and start it with --join. For a new cluster, make it the only endpoint",
+                 `gossipctl replace {name}` and start it with --join. For a new cluster, stop the old nodes first",
                 member.node
             );
             return Err(Failure::rejected("NODE_REPLACED", message));

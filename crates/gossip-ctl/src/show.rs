@@ -119,6 +119,7 @@ pub(super) fn statuses(
     let waiting = nodes.iter().filter_map(|(_, status)| status.as_ref().ok()).filter(|status| status.awaits_init);
     let mut warnings: Vec<String> =
         waiting.map(|status| format!("{} {}", status.node, condition::NEEDS_INIT)).collect();
+    warnings.extend(mixed_clusters(nodes));
     warnings.extend(view.map(members::warnings).unwrap_or_default());
 
     let mut lines = vec![table(&HEAD, &rows)];
@@ -128,6 +129,15 @@ pub(super) fn statuses(
         json: json!({ "nodes": json.collect::<Vec<_>>(), "majority": majority.json, "warnings": warnings }),
         text: lines.join("\n"),
     }
+}
+
+/// Names two endpoints that lead to different clusters. Each new client may choose either.
+fn mixed_clusters(nodes: &[(String, Result<NodeStatus, gossip_client::Error>)]) -> Option<String> {
+    let responses = nodes.iter().filter_map(|(endpoint, status)| Some((endpoint, status.as_ref().ok()?)));
+    let mut with_data = responses.filter(|(_, status)| status.node_id != 0);
+    let (first, own) = with_data.next()?;
+    let (other, _) = with_data.find(|(_, status)| !majority::is_same_cluster(own, status))?;
+    Some(format!("{first} and {other} belong to different clusters, which can grant the same lock. Stop one of them"))
 }
 
 /// The cluster level, and the highest level that the node accepts if that differs.

@@ -112,7 +112,7 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
 async fn run_command(global: &Global, command: RunCommand, out: &mut dyn Write) -> Result<(), Failure> {
     let client = &global.client()?;
     let consistency = global.consistency();
-    let report = match command {
+    let mut report = match command {
         RunCommand::Watch { run } => return gossip_ctl::watch(client, global, &run, out).await,
         RunCommand::Results(command) => return results::print(client, global, command, out).await,
         RunCommand::Call(command) => return command.execute(client, global, out).await,
@@ -123,6 +123,9 @@ async fn run_command(global: &Global, command: RunCommand, out: &mut dyn Write) 
         RunCommand::Get { run } => outcome::with_index(runs::get(&global.reader(client), &run, consistency)).await?,
         RunCommand::Job(command) => job_command(client, global, command).await?,
     };
+    // With it, a program that runs one command after another can stay in one cluster.
+    let identity = client.cluster_identity().map(|identity| identity.to_string());
+    gossip_ctl::show::add(&mut report.json, serde_json::json!({ "cluster_identity": identity }));
     Ok(global.print(out, &report)?)
 }
 

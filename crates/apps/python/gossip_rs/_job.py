@@ -19,6 +19,7 @@ class Job:
 
     `results` is a folder in which the return values of the worker function are stored. All machines must share it.
     `endpoints` replaces GOSSIP_ENDPOINTS. The other variables of `gossipctl` select the tenant and the credentials.
+    The object stays in the first cluster that answers it.
     """
 
     def __init__(self, name: str, *, results: str | os.PathLike[str] | None = None, endpoints: str | None = None):
@@ -26,6 +27,7 @@ class Job:
         self._results = None if results is None else os.path.abspath(results)
         self._endpoints = endpoints
         self._definition: dict[str, Any] | None = None
+        self._cluster: str | None = None
 
     @classmethod
     def create(
@@ -113,7 +115,7 @@ class Job:
 
     def failed(self) -> list[dict[str, Any]]:
         """The items that were set aside, each with its `item`, `tries` and `stderr`."""
-        failed: list[dict[str, Any]] = json.loads(self._call(["run", "failed", "--", self.name]))["failed"]
+        failed: list[dict[str, Any]] = self._call(["run", "failed", "--", self.name])["failed"]
         return failed
 
     def retry(self) -> None:
@@ -134,8 +136,15 @@ class Job:
         self._call(["run", "delete", "--", self.name])
         self._definition = None
 
-    def _call(self, arguments: list[str], stdin: bytes = b"") -> bytes:
-        return _program.call(self._endpoints, arguments, stdin)
+    def _call(self, arguments: list[str], stdin: bytes = b"") -> dict[str, Any]:
+        output = _program.call(self._endpoints, [*self._cluster_flags(), *arguments], stdin)
+        response: dict[str, Any] = json.loads(output)
+        self._cluster = response.get("cluster_identity") or self._cluster
+        return response
+
+    def _cluster_flags(self) -> list[str]:
+        """Each `gossipctl` process is a new client, so it must be told the cluster."""
+        return [] if self._cluster is None else [f"--cluster-identity={self._cluster}"]
 
     def _results_folder(self) -> str:
         if self._results is None:
@@ -147,14 +156,14 @@ class Job:
         """Gives the number of items and the stream of their results."""
         arguments = ["run", "results", "--raw", f"--results={self._results_folder()}", "--", self.name]
         try:
-            with _program.stream(self._endpoints, arguments) as stream:
+            with _program.stream(self._endpoints, [*self._cluster_flags(), *arguments]) as stream:
                 yield int(stream.readline() or 0), stream
         except Incomplete:
             if not partial:
                 raise
 
     def _load(self, arguments: list[str], stdin: bytes = b"") -> dict[str, Any]:
-        response = json.loads(self._call(arguments, stdin))
+        response = self._call(arguments, stdin)
         for warning in response.get("warnings", []):
             print_warning(warning.replace("with --retain", "with Job.create(..., retain=SECONDS)"))
 
@@ -240,14 +249,14 @@ class Worker[Function: Callable[..., Any]]:
         if stores_results:
             arguments.append("--shared-results")
         pool = Pool(handler, self._processes, self._start)
-        code = pool.run([*_program.command(job._endpoints), *arguments])
+        code = pool.run([*_program.command(job._endpoints), *job._cluster_flags(), *arguments])
         if code != 0:
             raise self._failure(code)
         if not pool.has_started_any:
             self._check_finished_by(label)
 
     def _last_command(self) -> str:
-        progress = json.loads(self.job._call(["run", "progress", "--", self.job.name]))
+        progress = self.job._call(["run", "progress", "--", self.job.name])
         return "/".join(progress[key] for key in ("command", "label_note") if progress.get(key))
 
     def _check_finished_by(self, label: _identity.Label) -> None:

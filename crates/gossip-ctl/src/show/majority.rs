@@ -67,7 +67,7 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     }
 }
 
-fn is_same_cluster(one: &NodeStatus, other: &NodeStatus) -> bool {
+pub(super) fn is_same_cluster(one: &NodeStatus, other: &NodeStatus) -> bool {
     // A node of 0.7.0 reports only the id.
     let identity =
         |status: &NodeStatus| status.identity.parse().unwrap_or_else(|_| ClusterIdentity::new(&status.cluster_id, 0));

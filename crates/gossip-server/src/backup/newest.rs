@@ -12,8 +12,7 @@ pub fn newest(heads: &[Head]) -> Result<usize, String> {
     let mut pairs = clusters.iter().flat_map(|first| clusters.iter().map(move |other| (first, other)));
     if let Some((first, other)) = pairs.find(|(first, other)| first.differs_from(other)) {
         return Err(format!(
-            "the backups are from different clusters, {} and {}: specify backups from a single cluster. The second \
-             line of each file has its cluster's identity",
+            "the backups are from different clusters, {} and {}: specify backups from a single cluster",
             first.name(),
             other.name()
         ));

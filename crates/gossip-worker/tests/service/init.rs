@@ -44,6 +44,23 @@ async fn a_lone_founder_says_that_it_waits_and_init_can_be_repeated() {
 }
 
 #[tokio::test]
+async fn init_chooses_between_no_two_founders_and_status_names_their_two_clusters() {
+    let clusters = [(); 2].map(|()| Cluster::spawn(free_addresses(1), &[], None, |_| Vec::new()));
+    let endpoints = clusters.each_ref().map(addresses).concat();
+    for cluster in &clusters {
+        until("the status", async || output(cluster, &["status"]).contains(ADVICE)).await;
+    }
+    let refused = gossipctl(&endpoints, &["init"]);
+    assert!(String::from_utf8(refused.stderr).unwrap().contains("each wait for init"));
+
+    for cluster in &clusters {
+        assert_eq!(output(cluster, &["init", "--json"]), "{\"changed\":true}\n");
+    }
+    let status = || String::from_utf8(gossipctl(&endpoints, &["status"]).stdout).unwrap();
+    until("the warning", async || status().contains("belong to different clusters")).await;
+}
+
+#[tokio::test]
 async fn init_is_refused_while_a_member_contacts_the_founder() {
     let mut cluster = Cluster::start(1, &[]).await;
     grow(&mut cluster).await;
@@ -84,7 +101,9 @@ async fn a_founder_whose_fellow_founders_were_removed_rejoins_once_it_is_replace
     let [first, second, third] = addresses(&cluster).try_into().unwrap();
     for index in [1, 2] {
         grow(&mut cluster).await;
-        assert!(output(&cluster, &["remove", &format!("n{}", index + 1)]).contains("removed"));
+        // It is refused while the new voter does not count as healthy.
+        let name = format!("n{}", index + 1);
+        until("the removal", async || output(&cluster, &["remove", &name]).contains("removed")).await;
         cluster.nodes[index].ended();
     }
     wipe(&mut cluster, 0);
