@@ -153,6 +153,17 @@
         :when effect]
     (operation outcome nil effect {})))
 
+(defn- useful-lost-grants
+  "An upper bound for the grants without a response that can explain anything: one for
+  each fence that lacks a response, one for each :lease-held, and one at each end."
+  [ops]
+  (let [values  (map :value ops)
+        fences  (filter number? (mapcat (juxt (comp :fence :request) (comp :fence :response)) values))
+        spanned (if (seq fences) (- (reduce max fences) (reduce min fences)) 0)
+        granted (count (filter #(and (= :grant (:f %)) (not (:reason (:value %)))) ops))
+        refused (count (filter #(= :lease-held (:reason %)) values))]
+    (+ (max 0 (- (inc spanned) granted)) refused 2)))
+
 (defn- ^:excuse lost-grants
   "Each request without a response may have been granted once, to its own worker.
   `unanswered` has those for this shard and the claims, in the order of invocation."
@@ -168,7 +179,7 @@
                        :granted-fences (set (for [{:keys [f value]} ops
                                                   :when (= :grant f)]
                                               (:fence (:response value))))}]
-    (for [[number outcome] (map-indexed vector candidates)]
+    (for [[number outcome] (map-indexed vector (take (useful-lost-grants ops) candidates))]
       (operation outcome shard :lost-grant (assoc value :number number)))))
 
 (defn- shards-of-run
