@@ -29,15 +29,17 @@
              (:nodes results) (select-keys (keys results)))
            (:checkers workload))))
 
-(defn- with-drift-margin
-  "Not every run has stored the margin, which has never changed."
+(defn- with-defaults
+  "The first release stored neither the drift margin, which has never changed, nor the
+  longest extension of the load, which only generators use."
   [test]
-  (update test :drift-margin-ppm
-          #(or % (:drift-margin-ppm (verify/plan (select-keys test [:nodes]))))))
+  (merge {:max-extension-s 0}
+         (update test :drift-margin-ppm
+                 #(or % (:drift-margin-ppm (verify/plan (select-keys test [:nodes])))))))
 
 (defn for-analysis
   [stored]
-  (let [test     (with-drift-margin (dissoc stored :results :result-file))
+  (let [test     (with-defaults (dissoc stored :results :result-file))
         checkers (workload-checkers test (:results stored))]
     (assoc test :checker (lost-connections/checker checkers (:perf (nemesis/package test))))))
 

@@ -49,8 +49,8 @@
 
 (deftest a-run-that-stored-only-its-options-gets-todays-checkers
   (doseq [name (workload/names)]
-    (let [test (stored/for-analysis {:workload name, :nodes ["n1" "n2" "n3"], :concurrency 5
-                                     :time-limit 60, :test-seed 1, :lease-ms 2000})]
+    (let [test (stored/for-analysis {:workload name, :nodes ["n1" "n2" "n3"], :workers 5
+                                     :time-limit 60, :rate 20, :test-seed 1, :lease-ms 2000})]
       (is (pos? (:drift-margin-ppm test)))
       (is (satisfies? checker/Checker (:checker test))))))
 
