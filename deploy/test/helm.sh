@@ -103,7 +103,7 @@ check_values() {
     expect 0 'GOSSIP_TOKEN_ISSUER, value: "ours"' helm template other "$chart" "${tokens[@]}" --set tls.secretName=node,tokens.issuer=ours
     expect 0 'gossipctl, init' helm template other "$chart" --set replicas=1
     for values in --set=replicas=3 --set=maintenance=true --is-upgrade; do
-        expect 0 '' test "$(helm template other "$chart" --set replicas=1 "$values" | grep -c other-init)" = 0
+        expect 0 '' test "$(helm template other "$chart" --set replicas=1 "$values" | sed -n /other-init/p)" = ''
     done
     expect 1 tls.clientSecretName helm template other "$chart" --set replicas=1,tls.secretName=node,backup.enabled=false
     check_memory_limits

@@ -39,7 +39,8 @@ class Cluster:
             for name, address in addresses.items()
         }
         if size == 1:
-            subprocess.run([PROGRAMS / "gossipctl", f"--endpoints={self.endpoints}", "--timeout=60s", "init"], check=True, env={})
+            init = [str(PROGRAMS / "gossipctl"), f"--endpoints={self.endpoints}", "--timeout=60s", "init"]
+            subprocess.run(init, check=True, env={})
 
     def kill_leader(self) -> None:
         status = subprocess.run(["gossipctl", "--json", "status"], capture_output=True, check=True)

@@ -89,7 +89,7 @@
   (is (re-find #"nonsense" (prepare "test-all --nemesis none --nemesis nonsense"))))
 
 (deftest custom-nemeses-take-turns-and-a-stored-schedule-repeats-them
-  (let [[plan] (:plans (prepare "test --nodes 3 --nemesis rolling-restart,kill,admin"))]
+  (let [[plan] (:plans (prepare "test --nodes 3 --nemesis rolling-restart,kill,admin --time-limit 150"))]
     (is (= "kill-random-node,admin,rolling-restart" (:nemesis plan)))
     (is (= [["admin" ["n1"]] ["rolling-restart" ["n1"]]
             ["admin" ["n2"]] ["rolling-restart" ["n2"]]]
@@ -100,7 +100,7 @@
       (fn [folder]
         (let [file    (doto (io/file folder "schedule.edn")
                         (spit (verify/schedule-text (:schedule plan))))
-              [again] (:plans (prepare (str "test --nodes 3 --schedule " file)))]
+              [again] (:plans (prepare (str "test --nodes 3 --time-limit 150 --schedule " file)))]
           (is (= (select-keys plan [:nemesis :schedule])
                  (select-keys again [:nemesis :schedule]))))))))
 

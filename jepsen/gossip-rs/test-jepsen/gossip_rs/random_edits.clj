@@ -177,4 +177,5 @@
           :add     (or (add-call rng calls target) ["unchanged" calls]))]
     {:calls                (sort-by :from edited)
      :changes-checkpoints? (not= (checkpoints calls) (checkpoints edited))
-     :description          (str "seed " seed ": the " (name (:f target)) " at " (:from target) ": " description)}))
+     :description          (str "seed " seed ": the " (name (:f target)) " at " (:from target)
+                                ": " description)}))

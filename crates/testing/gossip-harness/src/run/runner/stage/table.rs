@@ -77,12 +77,14 @@ async fn crash_without_disk_space(stage: &mut Stage<'_>) {
     crash(stage).await;
 }
 
-/// After the damage, the wrapper runs `commands`, and starts the node on an empty folder. So the node serves.
+/// After the damage, the wrapper runs `commands`, and founds a cluster in an empty folder. So the node serves.
 /// It then crashes while it is being removed. The command `export` replaces the node's own.
 async fn with_damage(is_live: bool, commands: &str, export: &str) -> Vec<String> {
+    let gossipctl = gossip_programs::path("gossipctl");
+    let init = format!(r#"'{}' init --endpoints "$4" --timeout 60s >/dev/null"#, gossipctl.display());
     let commands = format!(
         r#"if [ "$1" = export ]; then {export}; exit; fi
-        if grep -q "damaged this node" "${{0%/*}}/n1.log"; then {commands}; rm -r "$6"; fi"#
+        if grep -q "damaged this node" "${{0%/*}}/n1.log"; then {commands}; rm -r "$6"; {init} & fi"#
     );
     let steps = async |stage: &mut Stage<'_>| {
         damage(stage, is_live).await;
