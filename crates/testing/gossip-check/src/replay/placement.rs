@@ -18,7 +18,9 @@ pub(super) struct Unplaced {
 /// The first release sent no indexes for mutations. A history of its nodes may have some from an upgrade on, but none
 /// for the creation of a run or its shards.
 pub(super) fn has_indexes(calls: &[Call<'_>]) -> bool {
-    calls.iter().any(|call| call.ok() && matches!(call.f(), "create-run" | "register") && has_log_index(call))
+    let successes = || calls.iter().filter(|call| call.ok());
+    let creations = || successes().filter(|call| matches!(call.f(), "create-run" | "register"));
+    if creations().next().is_some() { creations().any(has_log_index) } else { successes().any(has_log_index) }
 }
 
 fn has_log_index(call: &Call<'_>) -> bool {

@@ -57,8 +57,9 @@ fn invoked(ops: &[Op], answered: usize) -> usize {
 
 /// Corrupts one response for each seed. The violation must point at it, or at a response that overlaps its call.
 fn assert_corruption_is_found(f: &str, corrupt: impl Fn(&mut Op)) {
-    for seed in 0..100 {
-        let mut ops = generate::shards(&Shape { seed, shards: 1, lost: 0, ..SHAPE });
+    // A first response may contradict nothing.
+    let histories = (0..).map(|seed| (seed, generate::shards(&Shape { seed, shards: 1, lost: 0, ..SHAPE })));
+    for (seed, mut ops) in histories.filter(|(_, ops)| answers(ops, f, OpType::Ok).len() > 1).take(100) {
         let answers = answers(&ops, f, OpType::Ok);
         let corrupted = answers[answers.len() / 2 + seed as usize % (answers.len() / 2)];
         corrupt(&mut ops[corrupted]);
