@@ -89,6 +89,8 @@ pub(crate) struct Hold {
     pub(crate) worker: usize,
     pub(crate) run: String,
     pub(crate) lease: LeaseRef,
+    /// The fence that the holder gives to its own storage.
+    pub(crate) storage_fence: u64,
     pub(crate) length: Millis,
     pub(crate) from: Millis,
     pub(crate) to: Millis,

@@ -5,7 +5,7 @@ use gossip_core::coordination::answer::Grant;
 use gossip_core::coordination::{Answer, Op};
 use gossip_testkit::contract;
 
-use crate::record::{Event, Record};
+use crate::record::{Event, Hold, Record};
 use crate::world::findings::{Checked, Finding};
 use crate::world::log::{Entry, Log};
 use crate::world::rules::Excuse;
@@ -15,6 +15,8 @@ use crate::world::timeline::Step;
 #[derive(Clone)]
 pub(crate) struct Evidence {
     pub(crate) record: Record,
+    /// The holds in the clusters that this one has replaced.
+    pub(crate) earlier_holds: Vec<Hold>,
     pub(crate) log: Log,
     pub(crate) timeline: Vec<Step>,
     pub(crate) fence_floor: u64,

@@ -1,6 +1,6 @@
 //! The rules that the simulation checks by itself, and what they allow. Each has a row in the table of checks.
 
-use gossip_check::guarantees::Invariant::{self, A1, A3, G1, S1, S5, S6, S8};
+use gossip_check::guarantees::Invariant::{self, A1, A3, G1, S1, S2, S5, S6, S8};
 use strum::VariantArray;
 
 /// The name under which a report lists a violation. Several rules may share one.
@@ -36,6 +36,7 @@ macro_rules! rules {
 
 rules! {
     Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease];
+    Guarantee(S2) => [StorageFenceDoesNotRise];
     Guarantee(S5) => [UnknownOpId];
     Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang];
     // An acknowledged entry and a granted vote are durable when the message leaves. A copy of the disk recovers what

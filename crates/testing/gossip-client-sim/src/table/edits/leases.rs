@@ -90,6 +90,11 @@ fn guards(rows: &mut Rows<'_>) {
         let (_, release) = run.select_hold();
         run.hold().to = run.entry(release).at + excess;
     });
+    rows.exact(Rule::StorageFenceDoesNotRise, [0, 1], |run, excess| {
+        let hold = run.hold().clone();
+        let storage_fence = hold.storage_fence - 1 + excess;
+        run.evidence.earlier_holds.push(Hold { storage_fence, from: 0, to: 0, ..hold });
+    });
     rows.exact(Rule::GuardKeepsRenewing, [2_990, 3_010], |run, delay| {
         let (_, release) = run.select_hold();
         let at = run.hold().to + delay;
