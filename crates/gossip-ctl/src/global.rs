@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use gossip_client::{Client, ClusterIdentity, Consistency, Error, OpId, Options, STALL_LIMIT, Tls};
+use gossip_client::{Client, Consistency, Error, OpId, Options, STALL_LIMIT, Tls};
 use gossip_common::DEFAULT_ENDPOINT;
 
 use crate::failure::Failure;
@@ -47,8 +47,8 @@ pub struct Global {
     #[arg(long, value_name = "HOST:PORT", global = true)]
     pub node: Option<String>,
     /// Stay in this cluster (`cluster_identity` in --json) [default: the first that answers]
-    #[arg(long, value_name = "IDENTITY", value_parser = parse::cluster_identity, global = true)]
-    pub cluster_identity: Option<ClusterIdentity>,
+    #[arg(long, value_name = "IDENTITY", global = true)]
+    pub cluster_identity: Option<String>,
     /// Read the node's local state, which may be out of date
     #[arg(long, global = true)]
     pub stale: bool,
@@ -86,10 +86,10 @@ impl Global {
             }
         };
         let client = client.with_stall_limit(STALL_LIMIT);
-        Ok(match self.cluster_identity.clone() {
-            Some(identity) => client.in_cluster(identity),
-            None => client,
-        })
+        match &self.cluster_identity {
+            Some(identity) => client.in_cluster(identity).map_err(invalid),
+            None => Ok(client),
+        }
     }
 
     /// A client whose reads follow `--at-least`.

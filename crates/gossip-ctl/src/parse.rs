@@ -132,10 +132,6 @@ pub(super) fn shard(text: &str) -> Result<ShardArg, String> {
     Ok(ShardArg { text: text.into(), spec: ShardSpec::new(name, bytes(start)?, bytes(end)?) })
 }
 
-pub(crate) fn cluster_identity(text: &str) -> Result<gossip_client::ClusterIdentity, &'static str> {
-    text.parse().or(Err("use the `identity` that `gossipctl status --json` shows"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -124,7 +124,7 @@ async fn run_command(global: &Global, command: RunCommand, out: &mut dyn Write) 
         RunCommand::Job(command) => job_command(client, global, command).await?,
     };
     // With it, a program that runs one command after another can stay in one cluster.
-    let identity = client.cluster_identity().map(|identity| identity.to_string());
+    let identity = client.cluster_identity();
     gossip_ctl::show::add(&mut report.json, serde_json::json!({ "cluster_identity": identity }));
     Ok(global.print(out, &report)?)
 }

@@ -1,7 +1,8 @@
 //! Says whether the cluster still accepts new work if one more node stops.
 
-use gossip_client::{ClusterIdentity, ClusterView, Error, Health, Member, NodeStatus};
+use gossip_client::{ClusterView, Error, Health, Member, NodeStatus};
 use gossip_common::condition::{CONNECTED, DISK_LOW};
+use gossip_proto::identity::ClusterIdentity;
 use serde_json::{Value, json};
 
 use super::Report;

@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use gossip_client::{Client, ClusterIdentity, Consistency, OpId, Options, Reason};
+use gossip_client::{Client, Consistency, OpId, Options, Reason};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::identity::CLUSTER;
+use gossip_proto::identity::ClusterIdentity;
 use gossip_proto::v1;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use tonic::Request;
