@@ -19,7 +19,7 @@ pub use gossip_proto::v1::{
     Health, JoinResponse, Member, MembersResponse as ClusterView, Role, StatusResponse as NodeStatus, Tenant,
 };
 
-fn service(channel: Channel) -> ClusterServiceClient<Channel> {
+pub(crate) fn service(channel: Channel) -> ClusterServiceClient<Channel> {
     ClusterServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER)
 }
 

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use crate::bytes_codec::LARGEST_ANSWER;
 use crate::endpoints::Pool;
 use crate::learned::{FOLLOWER_DELAY, PROBE_INTERVAL};
-use crate::own_cluster::{GONE_AFTER, Headers, Search, identity_in};
+use crate::own_cluster::{GONE_AFTER, Headers, Search};
 
 /// The pause between requests doubles while no node responds.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -102,13 +102,14 @@ impl Follower {
         let mut service =
             ClusterServiceClient::new(connection.channel.clone()).max_decoding_message_size(LARGEST_ANSWER);
         let response = timeout(STATUS_TIMEOUT, service.status(self.headers.request(v1::StatusRequest {}))).await;
-        let response = response.map_err(|_| None)?.map_err(|error| identity_in(error.metadata()))?;
+        let response = response.map_err(|_| None)?.map_err(|error| ClusterIdentity::of_response(error.metadata()))?;
 
         // A node of 0.7.0 checks no request. Its identity is its cluster's id and fence offset.
         let offset = response.metadata().get(FENCE_OFFSET).and_then(|offset| offset.to_str().ok()?.parse().ok());
+        let reported = ClusterIdentity::of_response(response.metadata());
         let status = response.into_inner();
         let of_last_release = || Some(ClusterIdentity::new(&status.cluster_id, offset?));
-        let identity = status.identity.parse().ok().or_else(of_last_release).ok_or(None)?;
+        let identity = reported.or_else(of_last_release).ok_or(None)?;
         if self.headers.cluster.accepts(identity.clone(), status.ready) {
             Ok((service, status))
         } else {

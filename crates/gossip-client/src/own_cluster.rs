@@ -59,11 +59,6 @@ impl Chosen {
     }
 }
 
-/// The identity in a response.
-pub(crate) fn identity_in(metadata: &MetadataMap) -> Option<ClusterIdentity> {
-    metadata.get(CLUSTER)?.to_str().ok()?.parse().ok()
-}
-
 impl OwnCluster {
     pub(crate) fn chosen(identity: ClusterIdentity) -> OwnCluster {
         OwnCluster(Arc::new(Mutex::new(State { chosen: Chosen::new(identity), ..State::default() })))
@@ -91,7 +86,7 @@ impl OwnCluster {
             return true;
         }
         drop(state);
-        identity_in(metadata).is_none_or(|identity| self.accepts(identity, can_choose))
+        ClusterIdentity::of_response(metadata).is_none_or(|identity| self.accepts(identity, can_choose))
     }
 
     /// Like [`OwnCluster::accepts_response`], for a node of this cluster.

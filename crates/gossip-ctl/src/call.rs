@@ -1,6 +1,6 @@
 //! Sends the requests of the simple commands.
 
-use gossip_client::{Client, ClusterView, Consistency, Cursor, Error, LeaseRef, NodeStatus, OpId, Read, with_place};
+use gossip_client::{Client, ClusterView, Consistency, Cursor, Error, LeaseRef, NodeReport, OpId, Read, with_place};
 use serde_json::json;
 
 use super::args::{ClusterCommand, Held, LeaseCommand, NewLease, RunCall, ShardCommand};
@@ -13,8 +13,8 @@ use super::{members, pages, ranges};
 /// Each endpoint with its node's response.
 pub(super) type Responses<T> = Vec<(String, Result<T, Error>)>;
 
-pub(super) async fn statuses(client: &Client) -> Responses<NodeStatus> {
-    each(client, |node| async move { node.status().await }).await
+pub(super) async fn statuses(client: &Client) -> Responses<NodeReport> {
+    each(client, |node| async move { node.node_report().await }).await
 }
 
 pub(super) async fn views(client: &Client) -> Responses<ClusterView> {

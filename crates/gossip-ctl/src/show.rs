@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_client::{
-    Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, ShardInfo, ShardProgress, Tenant,
+    Child, ClusterView, Cursor, Grant, NodeReport, Range, Read, Renewal, Role, ShardInfo, ShardProgress, Tenant,
 };
 use gossip_common::condition;
 use serde_json::{Map, Value, json};
@@ -62,7 +62,7 @@ pub fn done(text: String, json: Value) -> Report {
 
 /// `view` is the leader's view of the members, or another node's if no leader responded.
 pub(super) fn statuses(
-    nodes: &[(String, Result<NodeStatus, gossip_client::Error>)],
+    nodes: &[(String, Result<NodeReport, gossip_client::Error>)],
     view: Option<&ClusterView>,
 ) -> Report {
     const HEAD: [&str; 13] = [
@@ -81,13 +81,13 @@ pub(super) fn statuses(
         "VERSION",
     ];
 
-    let row = |(endpoint, status): &(String, Result<NodeStatus, gossip_client::Error>)| match status {
+    let row = |(endpoint, status): &(String, Result<NodeReport, gossip_client::Error>)| match status {
         Ok(status) => vec![
             endpoint.clone(),
             status.node.clone(),
-            match status {
-                NodeStatus { loading: true, node_id: 0, .. } => "no data",
-                NodeStatus { loading: true, .. } => "loading",
+            match (status.loading, status.node_id) {
+                (true, 0) => "no data",
+                (true, _) => "loading",
                 _ => role(status.role()),
             }
             .into(),
@@ -132,7 +132,7 @@ pub(super) fn statuses(
 }
 
 /// Names two endpoints that lead to different clusters. Each new client may choose either.
-fn mixed_clusters(nodes: &[(String, Result<NodeStatus, gossip_client::Error>)]) -> Option<String> {
+fn mixed_clusters(nodes: &[(String, Result<NodeReport, gossip_client::Error>)]) -> Option<String> {
     let responses = nodes.iter().filter_map(|(endpoint, status)| Some((endpoint, status.as_ref().ok()?)));
     let mut with_data = responses.filter(|(_, status)| status.node_id != 0);
     let (first, own) = with_data.next()?;
@@ -141,7 +141,7 @@ fn mixed_clusters(nodes: &[(String, Result<NodeStatus, gossip_client::Error>)]) 
 }
 
 /// The cluster level, and the highest level that the node accepts if that differs.
-fn level(status: &NodeStatus) -> String {
+fn level(status: &NodeReport) -> String {
     match status.levels.get(&status.node) {
         Some(own) if *own != status.level => format!("{} (ready for {own})", status.level),
         _ => status.level.to_string(),
@@ -153,7 +153,7 @@ fn no_response_json(endpoint: &str, error: &gossip_client::Error) -> Value {
     json!({ "endpoint": endpoint, "error": details })
 }
 
-fn status_json(endpoint: &str, status: &NodeStatus, view: Option<&ClusterView>) -> Value {
+fn status_json(endpoint: &str, status: &NodeReport, view: Option<&ClusterView>) -> Value {
     let member = view.and_then(|view| view.members.iter().find(|member| member.node_id == status.node_id));
     let fact = |key: &str| member?.facts.get(key);
     json!({

@@ -133,12 +133,7 @@ pub const REASONS: &[Reason] = &[
     .again(Again::Later),
     row("BAD_CHANGE", Code::InvalidArgument, YES, "fix the field that `field` names"),
     row("STOPPING", Code::Unavailable, YES, "the node is shutting down").again(Again::Elsewhere),
-    row(
-        "CLUSTER_MISMATCH",
-        Code::FailedPrecondition,
-        YES,
-        "the address belongs to another cluster. Try the other nodes",
-    ),
+    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "the address belongs to another cluster"),
     row("NODE_REMOVED", Code::FailedPrecondition, YES, "stop this node"),
     row(
         "NODE_REPLACED",

@@ -3,8 +3,13 @@
 use std::fmt;
 use std::str::FromStr;
 
+use tonic::metadata::MetadataMap;
+
 /// The metadata of requests and responses that has a [`ClusterIdentity`].
 pub const CLUSTER: &str = "gossip-cluster";
+
+/// The metadata of a `Status` response from a lone founder that has no cluster yet.
+pub const AWAITS_INIT: &str = "gossip-awaits-init";
 
 /// The detail of `CLUSTER_MISMATCH` which says that the node's cluster was restored from the caller's data.
 pub const RESTORED: &str = "restored";
@@ -26,6 +31,11 @@ impl ClusterIdentity {
     /// The identity of a cluster that was not restored.
     pub fn new(id: impl Into<String>, time: u64) -> Self {
         ClusterIdentity { id: id.into(), time, origin: None }
+    }
+
+    /// The identity in a response. A node without data sends none, and neither does one of 0.7.0.
+    pub fn of_response(metadata: &MetadataMap) -> Option<Self> {
+        metadata.get(CLUSTER)?.to_str().ok()?.parse().ok()
     }
 
     /// The text without the origin.

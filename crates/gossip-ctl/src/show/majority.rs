@@ -1,6 +1,6 @@
 //! Says whether the cluster still accepts new work if one more node stops.
 
-use gossip_client::{ClusterView, Error, Health, Member, NodeStatus};
+use gossip_client::{ClusterView, Error, Health, Member, NodeReport};
 use gossip_common::condition::{CONNECTED, DISK_LOW};
 use gossip_proto::identity::ClusterIdentity;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use super::Report;
 /// "yes". It also needs disk space, because the leader refuses new data unless a majority has enough.
 ///
 /// Readiness needs only the link to the leader. So the remaining majority must also be connected among itself.
-pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Option<&ClusterView>) -> Report {
+pub(super) fn majority(nodes: &[(String, Result<NodeReport, Error>)], view: Option<&ClusterView>) -> Report {
     let Some(view) = view else {
         let json = json!({ "voters": Value::Null, "healthy_voters": Value::Null, "may_stop_one": Value::Null });
         return Report { json, text: "one more node may stop: unknown (no leader responded)".into() };
@@ -19,7 +19,7 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
 
     // A node without data has no id, and counts like one that is down.
     let responses = nodes.iter().filter_map(|(_, status)| status.as_ref().ok());
-    let statuses: Vec<&NodeStatus> = responses.filter(|status| status.node_id != 0).collect();
+    let statuses: Vec<&NodeReport> = responses.filter(|status| status.node_id != 0).collect();
     let cluster = leader(nodes).map(|(_, leader)| leader);
     let status_of = |voter: &Member| {
         statuses.iter().find(|status| {
@@ -68,10 +68,10 @@ pub(super) fn majority(nodes: &[(String, Result<NodeStatus, Error>)], view: Opti
     }
 }
 
-pub(super) fn is_same_cluster(one: &NodeStatus, other: &NodeStatus) -> bool {
+pub(super) fn is_same_cluster(one: &NodeReport, other: &NodeReport) -> bool {
     // A node of 0.7.0 reports only the id.
     let identity =
-        |status: &NodeStatus| status.identity.parse().unwrap_or_else(|_| ClusterIdentity::new(&status.cluster_id, 0));
+        |status: &NodeReport| status.identity.parse().unwrap_or_else(|_| ClusterIdentity::new(&status.cluster_id, 0));
     !identity(one).differs_from(&identity(other))
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn view_at(endpoint: &str, views: &[(String, Result<ClusterView, Erro
 }
 
 /// The endpoint and status of the leader with the highest term.
-pub(crate) fn leader(nodes: &[(String, Result<NodeStatus, Error>)]) -> Option<(&str, &NodeStatus)> {
+pub(crate) fn leader(nodes: &[(String, Result<NodeReport, Error>)]) -> Option<(&str, &NodeReport)> {
     let responses = nodes.iter().filter_map(|(endpoint, status)| Some((&endpoint[..], status.as_ref().ok()?)));
     responses.filter(|(_, status)| status.role() == gossip_client::Role::Leader).max_by_key(|(_, status)| status.term)
 }
@@ -149,15 +149,18 @@ mod tests {
                 facts,
                 ..Member::default()
             });
-            let status = NodeStatus {
+            let status = gossip_client::NodeStatus {
                 node_id: if letter == 's' { 1 } else { node_id },
                 cluster_id: if letter == 'f' { "other" } else { "own" }.into(),
                 role: if node_id == 1 { Role::Leader } else { Role::Follower }.into(),
                 ready: letter != 'n',
-                ..NodeStatus::default()
+                ..Default::default()
             };
-            let status =
-                if letter == 'd' { Err(Client::lazy(vec![], Options::default()).unwrap_err()) } else { Ok(status) };
+            let status = if letter == 'd' {
+                Err(Client::lazy(vec![], Options::default()).unwrap_err())
+            } else {
+                Ok(status.into())
+            };
             nodes.extend((letter != 'a').then(|| (node_id.to_string(), status)));
         }
         majority(&nodes, Some(&view)).json["may_stop_one"].clone()

@@ -84,9 +84,10 @@ fn sizes_and_times_are_readable() {
 
 #[test]
 fn a_node_that_does_not_respond_has_a_row_too() {
-    let up = NodeStatus { node: "n1".into(), role: Role::Leader.into(), ready: true, ..NodeStatus::default() };
+    let up =
+        gossip_client::NodeStatus { node: "n1".into(), role: Role::Leader.into(), ready: true, ..Default::default() };
     let down = gossip_client::Client::lazy(vec![], gossip_client::Options::default()).unwrap_err();
-    let report = statuses(&[("a:1".into(), Ok(up)), ("b:2".into(), Err(down.clone()))], None);
+    let report = statuses(&[("a:1".into(), Ok(up.into())), ("b:2".into(), Err(down.clone()))], None);
     let lines: Vec<&str> = report.text.lines().collect();
     assert!(lines[1].starts_with("a:1       n1    leader"), "{}", report.text);
     assert!(lines[2].contains(&down.reason), "{}", report.text);

@@ -354,7 +354,7 @@ pub(super) async fn request_join(settings: &Settings, seed: &str) -> Result<Boot
     let request = v1::JoinRequest { node, address, level };
 
     let status = match ClusterServiceClient::new(channel).join(request).await {
-        Ok(response) => return Ok(joined(settings, response.into_inner())),
+        Ok(response) => return Ok(joined(settings, response)),
         Err(status) => status,
     };
     let detail = ErrorDetail::from_status(&status);
@@ -366,10 +366,10 @@ pub(super) async fn request_join(settings: &Settings, seed: &str) -> Result<Boot
     Err(NotJoined { problem: detail.message, is_fatal, is_from_cluster })
 }
 
-fn joined(settings: &Settings, response: v1::JoinResponse) -> Bootstrap {
-    let v1::JoinResponse { node_id, cluster_id, members, fence_offset, identity } = response;
+fn joined(settings: &Settings, response: tonic::Response<v1::JoinResponse>) -> Bootstrap {
     // A node of 0.7.0 sends no identity. Its fence offset is the time.
-    let ClusterIdentity { time, origin, .. } = identity.parse().unwrap_or_default();
+    let ClusterIdentity { time, origin, .. } = ClusterIdentity::of_response(response.metadata()).unwrap_or_default();
+    let v1::JoinResponse { node_id, cluster_id, members, fence_offset } = response.into_inner();
     let time = if fence_offset == 0 { time } else { 0 };
     let identity = Identity::new(cluster_id, settings.id.clone(), node_id, String::new());
     let identity = Identity { fence_offset, time, origin, ..identity };

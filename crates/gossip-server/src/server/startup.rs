@@ -12,12 +12,13 @@ use futures::future::BoxFuture;
 use gossip_common::condition::NEEDS_INIT;
 use gossip_common::memory::SMALL;
 use gossip_proto::errors::ErrorDetail;
+use gossip_proto::identity::AWAITS_INIT;
 use gossip_proto::v1;
 use tokio::sync::{SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::{Request, Response};
+use tonic::codegen::http::{HeaderValue, Request, Response};
 use tonic::server::Grpc;
 use tonic::service::Routes;
 use tonic_prost::ProstCodec;
@@ -113,9 +114,12 @@ impl Inner {
         match (request.uri().path(), init) {
             ("/gossip.v1.ClusterService/Status", _) => {
                 self.admit(&mut request)?;
-                let mut response = unary(request, |v1::StatusRequest {}| Ok(self.status(init.is_some()))).await;
+                let mut response = unary(request, |v1::StatusRequest {}| Ok(self.status())).await;
                 if let Some((_, cluster)) = self.identity.get() {
                     cluster.add_to(response.headers_mut());
+                }
+                if init.is_some() {
+                    response.headers_mut().insert(AWAITS_INIT, HeaderValue::from_static("true"));
                 }
                 Ok(response)
             }
@@ -159,23 +163,16 @@ impl Inner {
         ErrorDetail::new("NOT_LEADER", problem).with(NO_DATA, true)
     }
 
-    fn status(&self, awaits_init: bool) -> v1::StatusResponse {
+    fn status(&self) -> v1::StatusResponse {
         let status = v1::StatusResponse {
             node: self.name.clone(),
             build: crate::build(),
             uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             loading: true,
-            awaits_init,
             ..v1::StatusResponse::default()
         };
-        let Some((folder, cluster)) = self.identity.get() else { return status };
-        v1::StatusResponse {
-            node_id: folder.id,
-            level: folder.level().0,
-            cluster_id: folder.cluster.clone(),
-            identity: cluster.get().to_string(),
-            ..status
-        }
+        let Some((folder, _)) = self.identity.get() else { return status };
+        v1::StatusResponse { node_id: folder.id, level: folder.level().0, cluster_id: folder.cluster.clone(), ..status }
     }
 
     /// Succeeds once the new cluster's first state is durable.

@@ -102,9 +102,11 @@ impl Addresses {
 /// # Errors
 /// The node is unreachable, or belongs to another cluster.
 pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> {
-    let status = status_at(address, &local.auth.dialer()).await?;
+    let response = status_at(address, &local.auth.dialer()).await?;
+    let status = response.get_ref();
     // A node of 0.7.0 reports only the id.
-    let cluster = status.identity.parse().unwrap_or_else(|_| ClusterIdentity::new(&status.cluster_id, 0));
+    let reported = ClusterIdentity::of_response(response.metadata());
+    let cluster = reported.unwrap_or_else(|| ClusterIdentity::new(&status.cluster_id, 0));
     if cluster.differs_from(local.cluster.get()) {
         return Err(format!("this address belongs to {} of cluster {}", status.node, cluster.name()));
     }
@@ -115,10 +117,10 @@ pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> 
 ///
 /// # Errors
 /// The node is unreachable.
-pub async fn status_at(address: &str, dialer: &Dialer) -> Result<v1::StatusResponse, String> {
+pub async fn status_at(address: &str, dialer: &Dialer) -> Result<tonic::Response<v1::StatusResponse>, String> {
     // Connecting has its own timeouts, which leave a slow name lookup the time that it needs.
     let channel = connect(address, dialer).await.map_err(|refused| refused.to_string())?;
     let mut client = ClusterServiceClient::new(channel);
     let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest {})).await;
-    Ok(response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?.into_inner())
+    response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())
 }

@@ -24,7 +24,7 @@ pub(crate) async fn identity(cluster: &Cluster) -> ClusterIdentity {
     let mut reported = Vec::new();
     for node in &cluster.nodes {
         let client = client_at(&[&node.address]);
-        let read = async || client.status().await.unwrap().identity.parse::<ClusterIdentity>();
+        let read = async || client.node_report().await.unwrap().identity.parse::<ClusterIdentity>();
         until("the identity", async || read().await.is_ok_and(|identity| identity.time > 0)).await;
         reported.push(read().await.unwrap());
     }

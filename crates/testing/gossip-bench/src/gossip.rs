@@ -101,7 +101,7 @@ impl<const TLS: bool> Gossip<TLS> {
         let service = Gossip { servers, metrics_addresses, tls, _temporary: temporary };
         if setup.nodes == 1 {
             let client = service.client(addresses)?;
-            if client.status().await?.awaits_init {
+            if client.node_report().await?.awaits_init {
                 client.init().await?;
             }
         }

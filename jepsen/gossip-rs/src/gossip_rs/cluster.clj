@@ -85,7 +85,8 @@
            (fn []
              (let [status (or (first (statuses conn [node]))
                               (throw (ex-info (str node " did not serve within " seconds " s") {})))]
-               (when (:awaits-init status)
+               ;; A node without data has no id.
+               (when (zero? (:node-id status))
                  (connection/call conn node "ClusterService/Init" {} 10000)))))))
 
 (defn- find-leader

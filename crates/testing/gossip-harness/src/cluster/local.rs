@@ -221,7 +221,7 @@ impl Cluster {
         }
 
         // If the node does not respond, `serving` finds out why.
-        if self.nodes.len() == 1 && self.client.status().await.is_ok_and(|status| status.awaits_init) {
+        if self.nodes.len() == 1 && self.client.node_report().await.is_ok_and(|node| node.awaits_init) {
             self.client.init().await?;
         }
         Ok(())
