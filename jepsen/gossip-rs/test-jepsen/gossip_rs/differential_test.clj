@@ -23,6 +23,18 @@
   (when-let [[_ & values] (re-find #":(?:children|residual) is (.*), but must be (.*)" violation)]
     (apply = (map #(str/replace % #":shard \"[^\"]*\"" "") values))))
 
+(defn- first-fence-after-deletion?
+  "Whether the violation is about the first response that shows a shard's fence."
+  [calls violation]
+  (when-let [[_ number listed] (re-find #"^S2 entry (\d+), [^:]*: (?:(\S+): )?:fence is" violation)]
+    (let [entry   (parse-long number)
+          index   #(:index (:log %) h/never)
+          shard   (or listed (some #(when (= entry (index %)) (h/shard %)) calls))
+          earlier (filter #(and (h/ok? %) (< (index %) entry)) calls)
+          shown   (concat (map h/shard earlier) (map (comp :shard second) (h/records earlier)))]
+      (and (some #(= :delete-run (:f %)) earlier)
+           (not-any? #{shard} shown)))))
+
 (def ^:private outside-the-guarantees
   "What only the replay checks, by its messages. None is part of S1 to S4, or of one
   shard's history. docs/internals/test-suite.md has the reasons."
@@ -60,13 +72,16 @@
                 (violations (elle/check history nil))))))
 
 (defn- exemption
-  [violation]
-  (some #(when ((val %) violation) (key %)) outside-the-guarantees))
+  [calls violation]
+  (if (first-fence-after-deletion? calls violation)
+    :first-fence
+    (some #(when ((val %) violation) (key %)) outside-the-guarantees)))
 
 (defn compare-checkers
   "Returns the :outcome of one edit, and what the checkers have :found."
   [{:keys [calls changes-checkpoints?]}]
   (let [history                   (recorded/history calls nil)
+        exemption                 (partial exemption calls)
         {:keys [exit violations]} (replay history)
         in-clojure                (first (clojure-violations history changes-checkpoints?))]
     {:found   (or in-clojure (first (remove exemption violations)) (first violations))
