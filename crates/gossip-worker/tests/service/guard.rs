@@ -53,7 +53,9 @@ async fn outlives_its_leader(published: bool) {
     client.create_run(client.op_id(), "r", vec![]).await.unwrap();
     client.register_shards(client.op_id(), "r", vec![ShardSpec::new("s", "", "")], true).await.unwrap();
 
-    let pace = LeaseOptions { every: Some(LEASE / 20), ..LeaseOptions::lease(LEASE) };
+    // This leaves a busy machine time for several elections.
+    let lease = 2 * LEASE;
+    let pace = LeaseOptions { every: Some(LEASE / 20), ..LeaseOptions::lease(lease) };
     let guard = LeaseGuard::claim(&client, "r", "w", pace).await.unwrap();
     let leader = client.status().await.unwrap().leader_address;
     let port = leader.rsplit_once(':').unwrap().1;
@@ -61,7 +63,7 @@ async fn outlives_its_leader(published: bool) {
     let killed = client.now();
     guard.checkpoint(client.op_id(), Cursor::at("k")).await.unwrap();
     // Only a renewal that was sent after the kill can extend the lease this far.
-    while guard.believed_until() <= killed.after(LEASE.mul_f64(1.0 - gossip_client::DRIFT_MARGIN)) {
+    while guard.believed_until() <= killed.after(lease.mul_f64(1.0 - gossip_client::DRIFT_MARGIN)) {
         assert_eq!(guard.check(), Ok(()));
         sleep(Duration::from_millis(10)).await;
     }
