@@ -1,6 +1,7 @@
 //! The clients of a seed.
 
 mod calls;
+pub(crate) mod keys;
 pub(crate) mod limits;
 mod locks;
 pub(crate) mod pool;

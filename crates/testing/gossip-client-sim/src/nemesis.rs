@@ -105,6 +105,12 @@ impl<'a> Nemesis<'a> {
         }
         action.resolve(async { nodes::leader() }).await;
         let executed = self.execute(&action).await;
+        if Stress::FailingTransfers.is_on()
+            && starts(f, &Effect::DISCONNECTING)
+            && let Some(target) = unreachable_follower()
+        {
+            tokio::task::spawn_local(request_transfer(self.client.clone(), Some(target)));
+        }
         if let Some(fault) = Fault::started_by(f) {
             count(&format!("faults: {}", fault.name()), executed.is_ok().into());
         }
@@ -173,7 +179,7 @@ impl<'a> Nemesis<'a> {
             Action::Skew(skews) => {
                 skews.iter().for_each(|(target, skew)| NodeClock::with(target.node(), |clock| clock.set_skew(*skew)));
                 // The next leader's clock differs from this one's.
-                tokio::task::spawn_local(request_transfer(self.client.clone()));
+                tokio::task::spawn_local(request_transfer(self.client.clone(), None));
             }
             Action::ResetClock => nodes::all().for_each(|node| NodeClock::with(node, |clock| clock.set_skew(NO_SKEW))),
             Action::Shrink(target) | Action::DamageDisk(target, _) => return self.remove(target.node(), action).await,
@@ -245,10 +251,19 @@ pub(crate) async fn terminate(hit: &[usize]) {
     }
 }
 
+/// A member that a running leader cannot reach.
+fn unreachable_follower() -> Option<usize> {
+    let leader = nodes::leader().filter(|leader| !is_paused(*leader))?;
+    let is_cut_off = |node: usize| links::is_faulty(Host::Node(leader), Host::Node(node));
+    nodes::cluster().into_iter().find(|&node| !nodes::is_up(node) || is_paused(node) || is_cut_off(node))
+}
+
 /// Asks the leader once for a transfer. It rejects writes meanwhile, even if the transfer fails.
-async fn request_transfer(client: Client) {
+async fn request_transfer(client: Client, target: Option<usize>) {
     let Some(leader) = nodes::leader() else { return };
     let client = client.pinned(&nodes::address(leader));
+
+    let target = target.map(node_name);
 
     let record_until_arrival = async {
         Incident::Transfer.record();
@@ -263,8 +278,9 @@ async fn request_transfer(client: Client) {
     tokio::select! {
         biased;
         () = record_until_arrival => {}
-        outcome = client.transfer_leader(None) => {
+        outcome = client.transfer_leader(target.as_deref()) => {
             if outcome.is_err() {
+                Stress::FailingTransfers.count((nodes::leader() == Some(leader)).into());
                 rare::record(rare::FAILED_REQUEST, leader);
             }
         }

@@ -31,6 +31,7 @@ pub(crate) struct Record {
     pub(crate) holds: Vec<Hold>,
     pub(crate) watches: Vec<Watch>,
     pub(crate) lock_calls: Vec<LockCall>,
+    pub(crate) key_work: Vec<KeyWork>,
     pub(crate) denials: Vec<Denial>,
     pub(crate) stub_writes: Vec<StubWrite>,
     pub(crate) stub_watches: Vec<StubWatch>,
@@ -59,7 +60,7 @@ macro_rules! events {
     )*};
 }
 
-events!(Host::Worker, worker: Call, Hold, Watch, LockCall);
+events!(Host::Worker, worker: Call, Hold, Watch, LockCall, KeyWork);
 events!(Host::Node, node: StubWrite, StubWatch, Overload, SlowStream);
 
 /// A mutation, with all the attempts that the client makes for it.
@@ -130,6 +131,18 @@ pub(crate) struct LockCall {
     pub(crate) from: Millis,
     pub(crate) to: Millis,
     pub(crate) error: Option<Error>,
+}
+
+/// The time in which a worker processed one key for `for_each`.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyWork {
+    pub(crate) worker: usize,
+    pub(crate) run: String,
+    pub(crate) key: &'static str,
+    pub(crate) from: Millis,
+    pub(crate) to: Millis,
+    /// `false` if the work was dropped.
+    pub(crate) is_finished: bool,
 }
 
 /// A call of the library has reported that it had no effect. Its op ids are not known to its caller.

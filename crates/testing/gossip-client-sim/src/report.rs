@@ -84,6 +84,7 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
         holds,
         watches,
         lock_calls,
+        key_work,
         denials,
         stub_writes,
         stub_watches,
@@ -99,6 +100,7 @@ pub(crate) fn trace(outcome: &Outcome) -> String {
     lines.extend(outcome.logs.iter().map(|line| (line.at, format!("{} {}", line.host.name(), line.text))));
     lines.extend(evidence.log.entries.iter().map(|(index, entry)| (entry.at, format!("{index}: {entry:?}"))));
     lines.extend(events(calls));
+    lines.extend(events(key_work));
     // Nodes also receive the calls that guards, locks and pools make by themselves.
     let attempts =
         evidence.log.attempts.values().filter(|attempts| !attempts.command.tenant.as_str().starts_with(TENANTS));

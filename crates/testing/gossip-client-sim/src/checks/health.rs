@@ -9,7 +9,7 @@ use std::time::Duration;
 use gossip_check::bounds::{self, Bound, Faults};
 use gossip_check::quorum;
 
-use crate::world::hosts::Host;
+use crate::world::hosts::{Host, WORKERS};
 use crate::world::incidents::Incident;
 use crate::world::nodes::Membership;
 use crate::world::rules::{Excuse, Exemption};
@@ -33,6 +33,8 @@ pub(super) struct Moment<'a> {
     /// When the faults of the nodes, or of the links between them, last changed.
     pub(super) last_change: Millis,
     pub(super) may_transfer: bool,
+    /// The workers that may not know the new address of a moved node yet.
+    unaware_of_move: Vec<Host>,
 }
 
 impl Moment<'_> {
@@ -61,12 +63,17 @@ impl Moment<'_> {
 
     /// Whether a client knows this node, or another one that can redirect it.
     fn can_find(&self, client: Host, node: usize) -> bool {
-        let redirects = |known: &usize| {
-            self.machine(*known).is_ready
-                && self.is_intact(&[*known, node])
-                && self.connects(client, Host::Node(*known))
+        let is_known = |node: &usize| {
+            let is_in_view = self.step.known_to_clients.as_ref().is_none_or(|known| known.contains(node));
+            is_in_view && !(self.machine(*node).has_moved && self.unaware_of_move.contains(&client))
         };
-        self.step.known_to_clients.as_ref().is_none_or(|known| known.contains(&node) || known.iter().any(redirects))
+        let redirects = |other: usize| {
+            is_known(&other)
+                && (self.machine(other).is_ready || self.has_settled())
+                && self.is_intact(&[other, node])
+                && self.connects(client, Host::Node(other))
+        };
+        is_known(&node) || (0..self.step.machines.len()).any(redirects)
     }
 
     /// Whether every node that has no fault itself must have recovered from those of the others.
@@ -150,6 +157,8 @@ struct Memory {
     disturbed_until: BTreeMap<(Host, Host), Millis>,
     back_off_until: Option<Millis>,
     transfer_until: Option<Millis>,
+    /// For each worker, when it must have learned the address of the moved node.
+    move_known_from: [Millis; WORKERS],
     /// The members that must know by now that they vote.
     voters: BTreeSet<usize>,
     /// For each majority without a fault, when it must have recovered, or else when it was seen to have.
@@ -191,6 +200,30 @@ impl Memory {
                 self.voters.insert(node);
             }
         }
+    }
+
+    /// A client learns a node's new address from the others, once no fault keeps it from asking them.
+    fn unaware_of_move(&mut self, moment: &Moment<'_>, is_new_move: bool) -> Vec<Host> {
+        let at = moment.step.at;
+        let are_ready = || moment.members.iter().all(|node| moment.machine(*node).is_ready);
+        let is_recovering = !moment.is_intact(&moment.members) || !(are_ready() || moment.has_settled());
+
+        let mut unaware = Vec::new();
+        for (worker, known_from) in self.move_known_from.iter_mut().enumerate() {
+            if at >= *known_from && !is_new_move {
+                continue;
+            }
+            let host = Host::Worker(worker);
+            let is_served =
+                |node: &usize| moment.connects(host, Host::Node(*node)) && !moment.machine(*node).is_flooded;
+            if !moment.members.iter().all(is_served) {
+                *known_from = (at + Excuse::ClientKeepalive.amount()).max(*known_from);
+            } else if is_recovering || is_new_move {
+                *known_from = (at + Excuse::ClientRetry.amount()).max(*known_from);
+            }
+            unaware.push(host);
+        }
+        unaware
     }
 
     /// A majority is healthy once all its nodes are ready, and at the latest when guarantee A2 requires that.
@@ -251,6 +284,7 @@ impl<'a> Health<'a> {
                 majorities: Vec::new(),
                 last_change: step.at,
                 may_transfer: memory.transfer_until.is_some(),
+                unaware_of_move: Vec::new(),
             };
 
             let mut restarted = Vec::new();
@@ -266,9 +300,17 @@ impl<'a> Health<'a> {
 
             memory.update_voters(&moment);
             moment.majorities = memory.healthy_majorities(&moment, &restarted);
+            let moved = |moment: &Moment<'_>| moment.step.machines.iter().filter(|machine| machine.has_moved).count();
+            let is_new_move = moved(&moment) > moments.last().map_or(0, moved);
+            moment.unaware_of_move = memory.unaware_of_move(&moment, is_new_move);
             moments.push(moment);
         }
         Health { moments }
+    }
+
+    pub(super) fn during(&self, from: Millis, to: Millis) -> &[Moment<'a>] {
+        let later = &self.moments[self.moments.partition_point(|moment| moment.step.at < from)..];
+        &later[..later.partition_point(|moment| moment.step.at <= to)]
     }
 
     /// Describes a part of this delay in which one majority served, and that exceeds the bound.
@@ -277,8 +319,7 @@ impl<'a> Health<'a> {
             return None;
         }
 
-        let later = &self.moments[self.moments.partition_point(|moment| moment.step.at < from)..];
-        let during = &later[..later.partition_point(|moment| moment.step.at <= to)];
+        let during = self.during(from, to);
         let majorities: BTreeSet<&Nodes> = during.iter().flat_map(|moment| &moment.majorities).collect();
 
         for majority in majorities {

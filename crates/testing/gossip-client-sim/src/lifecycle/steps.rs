@@ -81,6 +81,8 @@ pub(super) async fn take_one(shared: &Shared, faults: &mut Faults<'_>, old_folde
         Step::StopOne => stop_one(faults).await?,
         Step::SecondCluster => {
             let machine = pick(&unknown);
+            // An old node may expect a member at that address, and `init` would then be refused.
+            old_folders.stop();
             old_folders.forget(machine);
             run_second_cluster(faults, machine).await?;
         }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::calls::{Caller, NEVER, call_timeout, write};
 use super::shared::Shared;
-use super::{locks, pool, reads};
+use super::{keys, locks, pool, reads};
 use crate::record::{DEADLINE, Effect, HoldEnd, SHARD_GUARD, Watch, guard_name};
 use crate::scenario::{Extra, START};
 use crate::world::hosts::Host;
@@ -65,6 +65,7 @@ async fn work_in_cluster(worker: usize, shared: Rc<Shared>) -> turmoil::Result {
         this.repeat(Worker::read),
         locks::run(&this.caller),
         pool::run(&this.caller),
+        keys::run(&this.caller),
     );
     shared.busy_workers.update(|busy| busy - 1);
     // The client still releases leases in the background.

@@ -57,10 +57,19 @@ pub(crate) struct Attempts {
     pub(crate) rejected: Vec<Millis>,
 }
 
+/// An attempt of a guard's renewal, whether or not it arrived.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentRenewal {
+    pub(crate) at: Millis,
+    pub(crate) from: Host,
+    pub(crate) to: Host,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     pub(crate) entries: BTreeMap<u64, Entry>,
     pub(crate) attempts: BTreeMap<OpId, Attempts>,
+    pub(crate) renewals: Vec<SentRenewal>,
     /// Describes the first entry that two nodes applied differently.
     pub(crate) difference: Option<Finding>,
 }
@@ -105,6 +114,13 @@ pub(super) fn record_entry(index: u64, stamp: Stamp, command: &Command, outcome:
 pub(super) fn record_request(command: &Command) {
     let first = || Attempts { command: command.clone(), received: Vec::new(), rejected: Vec::new() };
     LOG.with_borrow_mut(|log| log.attempts.entry(command.op_id).or_insert_with(first).received.push(now()));
+}
+
+pub(crate) fn record_renewal(address: &str) {
+    let (from, _) = hosts::current().expect("a client is running");
+    let name = address.split(':').next().unwrap_or_default();
+    let to = Host::at(turmoil::lookup(name));
+    LOG.with_borrow_mut(|log| log.renewals.push(SentRenewal { at: now(), from, to }));
 }
 
 pub(super) fn record_error(op_id: &str, error: &Status) {

@@ -1,6 +1,6 @@
 //! The rules that the simulation checks by itself, and what they allow. Each has a row in the table of checks.
 
-use gossip_check::guarantees::Invariant::{self, A1, A3, G1, S1, S2, S5, S6, S8};
+use gossip_check::guarantees::Invariant::{self, A1, A3, G1, S1, S2, S4, S5, S6, S8};
 use strum::VariantArray;
 
 /// The name under which a report lists a violation. Several rules may share one.
@@ -35,10 +35,11 @@ macro_rules! rules {
 }
 
 rules! {
-    Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease];
+    Guarantee(S1) => [BeliefOutlastsLease, HoldOutlastsLease, KeyHasTwoWorkers];
     Guarantee(S2) => [StorageFenceDoesNotRise];
+    Guarantee(S4) => [KeySkipped];
     Guarantee(S5) => [UnknownOpId];
-    Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang];
+    Guarantee(S6) => [NodeNotReady, NodeNotVoter, ClientsHang, KeysStop];
     // An acknowledged entry and a granted vote are durable when the message leaves. A copy of the disk recovers what
     // was synced. A read or a backup has every entry that it must, and agrees with the log.
     Guarantee(S8) => [
@@ -139,7 +140,7 @@ pub(crate) enum Excuse {
     /// The time in which a host must stop using a dead connection. The nodes' own timeout is 2.5 s.
     /// It counts from the first use of an idle connection, and as an outage, because only a timeout can reveal one.
     DeadConnection,
-    /// The timeout of a renewal that went to a silent node as an outage ended. It is at most a sixth of the lease.
+    /// The timeout of a renewal that went to a node whose link was disturbed. It is at most a sixth of the lease.
     RenewalTimeout,
     /// The percentage of its lease by which a guard's warning may be late. It allows for late timers.
     LateWarning,

@@ -36,10 +36,12 @@ pub(crate) enum Stress {
     Bursts,
     /// A worker has a second client, whose deadline is shorter than a commit.
     ImpatientCalls,
+    /// The leader is asked to hand over to a follower that a fault has just hit.
+    FailingTransfers,
 }
 
 /// Each with the percentage of the seeds that have it, and its name in a sweep's coverage.
-const TABLE: [(Stress, u64, &str); 12] = [
+const TABLE: [(Stress, u64, &str); 13] = [
     (Stress::DeadConnections, 50, "dead connections"),
     (Stress::StalledConnections, 15, "stalled connections"),
     (Stress::SmallSocketBuffers, 40, "blocked sockets"),
@@ -52,6 +54,7 @@ const TABLE: [(Stress, u64, &str); 12] = [
     (Stress::Pause, 25, "paused callers"),
     (Stress::Bursts, 15, "bursts"),
     (Stress::ImpatientCalls, 20, "impatient calls"),
+    (Stress::FailingTransfers, 30, "failed transfers"),
 ];
 
 pub(crate) fn draw(seed: u64) -> Vec<Stress> {

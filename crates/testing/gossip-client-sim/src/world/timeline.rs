@@ -28,6 +28,7 @@ pub(crate) struct Machine {
     pub(crate) is_flooded: bool,
     pub(crate) skew: Skew,
     pub(crate) is_low_on_space: bool,
+    pub(crate) has_moved: bool,
     /// The node's own reports.
     pub(crate) is_ready: bool,
     pub(crate) leads: bool,
@@ -75,6 +76,7 @@ fn observe_machine(number: usize) -> Machine {
         is_flooded: LINK_FAULTS.with_borrow(|faults| faults.flooded.contains(&number)),
         skew: NodeClock::with(number, |clock| clock.skew),
         is_low_on_space: node.is_low_on_space,
+        has_moved: node.port != nodes::FIRST_PORT,
         is_ready,
         leads: node.gauge("gossip_raft_is_leader") == 1.0,
         voters: node.gauge("gossip_voters") as usize,

@@ -145,12 +145,27 @@ fn late_responses(rows: &mut Rows<'_>) {
         let from = run.delay_response(delay);
         run.cut(Host::Worker(WORKER), run.leader, from..from + 1_000);
     });
-    // The client knows only one follower, which can name the leader after a second.
+    // The client knows only one follower, and reaches it after a second.
     rows.limit(Exemption::UnknownMember, rule, [3_950, 4_050], |run, delay| {
         let from = run.delay_response(delay);
         let known = run.followers[0];
         run.steps(from..Millis::MAX).for_each(|step| step.known_to_clients = Some(vec![known]));
-        run.change(&[known], from..from + 1_000, |machine| machine.is_ready = false);
+        run.cut(Host::Worker(WORKER), known, from..from + 1_000);
+    });
+    // That follower says that it is not ready, although it has no fault.
+    rows.limit(Exemption::UnknownMember, rule, [2_950, 3_050], |run, delay| {
+        let from = run.delay_response(delay);
+        let known = run.followers[0];
+        run.steps(from..Millis::MAX).for_each(|step| step.known_to_clients = Some(vec![known]));
+        run.change(&[known], from..Millis::MAX, |machine| machine.is_ready = false);
+    });
+    // The leader has moved this long before the call. The client then loses all other nodes.
+    rows.limit(Exemption::UnknownMember, rule, [3_950, 4_050], |run, before_call| {
+        let from = run.delay_response(9_000);
+        run.change(&[run.leader], from - before_call..Millis::MAX, |machine| machine.has_moved = true);
+        for follower in run.followers.clone() {
+            run.cut(Host::Worker(WORKER), follower, from..Millis::MAX);
+        }
     });
     // A node that only claims to lead hides no leader.
     rows.limit(Exemption::HiddenLeader, rule, [2_950, 3_050], |run, delay| {

@@ -2,12 +2,14 @@
 
 use gossip_client::Lost;
 use gossip_core::coordination::{Answer, Cursor, Op};
+use gossip_core::ids::{RunId, TenantId};
 
 use super::{NODES, Rows, Run, error, first};
 use crate::checks::leases::entries_of;
-use crate::record::{Denial, Effect, Hold, HoldEnd, LockCall};
+use crate::load::keys::TENANT;
+use crate::record::{Denial, Effect, Hold, HoldEnd, KeyWork, LockCall};
 use crate::world::hosts::Host;
-use crate::world::log::Entry;
+use crate::world::log::{Entry, SentRenewal};
 use crate::world::rules::{Excuse, Exemption, Rule};
 use crate::world::time::{Millis, TICK};
 
@@ -16,6 +18,7 @@ pub(super) fn add_rows(rows: &mut Rows<'_>) {
     denials(rows);
     orphans(rows);
     locks(rows);
+    keys(rows);
 }
 
 impl Run {
@@ -130,6 +133,17 @@ fn guards(rows: &mut Rows<'_>) {
         lose_lease(run, outage);
         let Hold { worker, to, .. } = *run.hold();
         run.cut(Host::Worker(worker), run.leader, to - TICK..to);
+        run.evidence.log.renewals =
+            vec![SentRenewal { at: to - TICK, from: Host::Worker(worker), to: Host::Node(run.leader) }];
+    });
+    // The renewal goes to the node whose link is cut, or to another.
+    rows.limit(Excuse::RenewalTimeout, Rule::GuardLosesLease, [0, 1], |run, is_other_node| {
+        lose_lease(run, 600);
+        let Hold { worker, to, .. } = *run.hold();
+        let node = [run.leader, run.followers[3]][is_other_node as usize];
+        run.cut(Host::Worker(worker), run.leader, to - TICK..to);
+        run.evidence.log.renewals =
+            vec![SentRenewal { at: to - TICK, from: Host::Worker(worker), to: Host::Node(node) }];
     });
 }
 
@@ -197,5 +211,35 @@ fn locks(rows: &mut Rows<'_>) {
     rows.limit(Exemption::DelayedWaiter, Rule::WaiterOvertaken, [0, 100], |run, earlier| {
         let from = run.add_earlier_waiter(1_000);
         run.change(&NODES, 0..from + 50 - earlier, |machine| machine.skew.wall_ms = 1_000);
+    });
+}
+
+fn keys(rows: &mut Rows<'_>) {
+    let work = |worker, from, to| KeyWork { worker, run: "k0".into(), key: "a", from, to, is_finished: true };
+    rows.exact(Rule::KeyHasTwoWorkers, [0, 1], |run, overlap| {
+        run.evidence.record.key_work = vec![work(0, 100, 200), work(1, 200 - overlap, 300)];
+    });
+
+    // Appends a write on the run of those keys, and returns its time.
+    let add_write = |run: &mut Run, op: fn(_) -> Op| {
+        let (_, release) = run.select_hold();
+        let write = run.add_renewal(release, run.later);
+        write.took_effect = true;
+        write.command.tenant = TenantId::parse("tenant", TENANT).expect("the name is valid");
+        write.command.run = RunId::parse("run", "k0").expect("the name is valid");
+        write.command.op = op(write.command.op.lease().expect("a renewal names its lease").clone());
+        write.at
+    };
+    rows.exact(Rule::KeySkipped, [0, 1], |run, delay| {
+        let at =
+            add_write(run, |lease| Op::Checkpoint { lease, cursor: Cursor { key: (*b"a").into(), token: [].into() } });
+        run.evidence.record.key_work = vec![work(0, 100, at + delay)];
+    });
+    rows.rule(Rule::KeySkipped, |run| {
+        let at = add_write(run, |_| Op::CompleteRun);
+        run.evidence.record.key_work = vec![work(0, 100, at)];
+    });
+    rows.rule(Rule::KeysStop, |run| {
+        add_write(run, |lease| Op::Park { lease, reason: "it failed".into() });
     });
 }
