@@ -161,7 +161,7 @@ fn late_responses(rows: &mut Rows<'_>) {
     });
     // The leader has moved this long before the call. The client then loses all other nodes.
     rows.limit(Exemption::UnknownMember, rule, [3_950, 4_050], |run, before_call| {
-        let from = run.delay_response(9_000);
+        let from = run.delay_response(5_250);
         run.change(&[run.leader], from - before_call..Millis::MAX, |machine| machine.has_moved = true);
         for follower in run.followers.clone() {
             run.cut(Host::Worker(WORKER), follower, from..Millis::MAX);
