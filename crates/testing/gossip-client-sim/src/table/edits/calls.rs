@@ -159,13 +159,11 @@ fn late_responses(rows: &mut Rows<'_>) {
         run.steps(from..Millis::MAX).for_each(|step| step.known_to_clients = Some(vec![known]));
         run.change(&[known], from..Millis::MAX, |machine| machine.is_ready = false);
     });
-    // The leader has moved this long before the call. The client then loses all other nodes.
-    rows.limit(Exemption::UnknownMember, rule, [3_950, 4_050], |run, before_call| {
-        let from = run.delay_response(5_250);
-        run.change(&[run.leader], from - before_call..Millis::MAX, |machine| machine.has_moved = true);
-        for follower in run.followers.clone() {
-            run.cut(Host::Worker(WORKER), follower, from..Millis::MAX);
-        }
+    // All nodes move 3 s before the call, so the client has one more second to learn their addresses.
+    rows.limit(Exemption::UnknownMember, rule, [3_950, 4_050], |run, delay| {
+        let moved_at = run.delay_response(3_000 + delay);
+        run.call().from = moved_at + 3_000;
+        run.change(&NODES, moved_at..Millis::MAX, |machine| machine.has_moved = true);
     });
     // A node that only claims to lead hides no leader.
     rows.limit(Exemption::HiddenLeader, rule, [2_950, 3_050], |run, delay| {
