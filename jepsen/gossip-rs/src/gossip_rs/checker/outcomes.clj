@@ -82,14 +82,20 @@
            (#{:fence-mismatch :lease-expired :shard-terminal :shard-parked} (first error))
            (< (granted (lease call) h/never) from)))))
 
+(defn- earliest-cause
+  "The position of the first try that may have caused this success. A try that was
+  refused in the log entry of the effect has not."
+  [tries success]
+  (let [ruled-out? #(and (decided? %) (= (:index (:log %)) (effect-index success)))]
+    (:from (first (remove ruled-out? tries)))))
+
 (defn- request-effects
   "A try without a response may have taken effect, unless another try shows otherwise."
   [forgotten? lost-lease? tries]
-  (let [since      (:from (first tries))
-        successes  (first-successes tries)
+  (let [successes  (first-successes tries)
         unanswered (first (filter #(or (= :info (:type %)) (and (h/ok? %) (:duplicated? %)))
                                   tries))]
-    (cond-> (mapv #(assoc % :from since) successes)
+    (cond-> (mapv #(assoc % :from (earliest-cause tries %)) successes)
       (and unanswered
            (every? forgotten? successes)
            (or (not-any? lost-lease? tries) (forgotten? unanswered)))

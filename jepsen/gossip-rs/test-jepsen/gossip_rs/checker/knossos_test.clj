@@ -43,6 +43,17 @@
         (is (= [3] (:at violation)))
         (is (re-find #"<svg" (slurp (io/file folder (:picture violation)))))))))
 
+(deftest a-refused-try-does-not-explain-an-effect-in-its-own-entry
+  (let [refused (-> (select-keys held [:f :in])
+                    (assoc :error [:lease-held ""], :log {:index 1, :effect 0, :clock 10}))
+        renewal {:f   :renew
+                 :in  {:run "r", :shard "s", :worker "a", :fence 1, :op-id "renewal"}
+                 :log {:index 2, :effect 2, :clock 20}}
+        retry   (assoc held :log {:index 3, :effect 1, :clock 30})
+        valid?  #(:valid? (knossos/check (fixtures/sequential-history % renewal retry) 5000 nil))]
+    (is (true? (valid? (assoc held :log {:index 1, :effect 1, :clock 10}))))
+    (is (false? (valid? refused)))))
+
 (deftest an-empty-history-is-too-little-evidence
   (is (= [:unknown true] ((juxt :valid? :too-little-evidence?) (knossos/check [] 5000 nil)))))
 
