@@ -197,6 +197,8 @@ pub struct Verdict {
     pub is_replayed: bool,
     /// The result of the comparison with the model, whatever other checkers say about linearizability.
     model_validity: Validity,
+    /// Whether the replay left out a run that has shards.
+    pub(crate) has_unplaced_shards: bool,
     /// The verdicts that other checkers reported. See also [`Verdict::all_checkers`].
     pub checkers: Vec<Checker>,
     /// If nothing could be checked, the reason.
@@ -262,6 +264,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         rates_are_sane: facts.rates_are_sane,
         is_replayed,
         model_validity,
+        has_unplaced_shards: found.has_unplaced_shards,
         checkers: Vec::new(),
         reason: (!has_result).then(|| reason::of_nothing_judged(ops, &facts.calls)),
         rollbacks: found.rollbacks,

@@ -109,6 +109,9 @@ fn note(verdict: &Verdict, id: Invariant) -> Option<String> {
         Invariant::S3 | Invariant::S4 | Invariant::S5 if has_stopped_early => {
             "no call tested it before the first violation in its run"
         }
+        Invariant::S3 | Invariant::S4 | Invariant::S5 if verdict.has_unplaced_shards => {
+            "no call tested it outside the runs that the replay left out"
+        }
         Invariant::S9 => verdict.diagnostics.scan_skipped.as_deref().unwrap_or(id.why_unchecked()),
         Invariant::G2 if check.is_none() => "no bound applies: one node, a short run, or none was given",
         _ => id.why_unchecked(),

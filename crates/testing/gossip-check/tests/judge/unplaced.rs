@@ -3,6 +3,7 @@
 use gossip_check::guarantees::Invariant::{self, S1};
 use gossip_check::history::read_str;
 use gossip_check::judge::{Options, Validity, Verdict, judge};
+use gossip_check::report::{self, RunInfo};
 
 /// Calls that do not overlap. Call N is log entry N, at 10 N ms of the lease clock.
 #[derive(Default)]
@@ -106,6 +107,11 @@ fn a_response_without_a_log_index_is_named_and_does_not_pass() {
     assert_eq!(verdict.validity, Validity::Unknown);
     assert!(!verdict.may_be_repeated());
     assert!(note(&verdict).contains("side (the cancel-run at op 7 has no log index)"), "{}", note(&verdict));
+
+    // The run that was left out may have had splits.
+    let report = report::text(&RunInfo::default(), &verdict, &read_str(&history.text).unwrap());
+    assert!(!report.contains("no shard was split"), "{report}");
+    assert!(report.contains("outside the runs that the replay left out"), "{report}");
 }
 
 #[test]
