@@ -6,7 +6,9 @@ use super::events::{Event, Kind, natural};
 use crate::facts::is_grant;
 use crate::guarantees::Invariant::{S4, S8};
 use crate::history::{Call, Name, Value, name};
-use crate::model::{Checked, Id, Logged, Mismatch, Moment, Response, Run, Service, record, same, wrong};
+use crate::model::{
+    Checked, Id, Logged, Mismatch, Moment, Mutation, Response, Run, Service, Shard, record, same, wrong,
+};
 
 /// Checks an event, and applies it if it is a mutation. A wrong response leaves the model unchanged.
 pub(super) fn play(service: &mut Service, event: &Event<'_>) -> Checked {
@@ -39,13 +41,37 @@ pub(super) fn mutate(service: &mut Service, event: &Event<'_>, compares_fields: 
     if let Some(shard) = shard.as_ref().filter(|_| call.f() == "renew" && event.took_effect()) {
         learn_deadline(service, &event.run, shard, event.answer());
     }
-    service.check(&logged, response)
+    service.check(&logged, response)?;
+
+    if let Some(name) = shard
+        && let Some(shard) = service.shard(&event.run, &name).filter(|shard| has_uncertain_deadline(shard))
+    {
+        let mut shard = shard.clone();
+        learn_from_write(&mut shard, event);
+        service.set_shard(&event.run, &name.into(), shard);
+    }
+    Ok(())
+}
+
+fn has_uncertain_deadline(shard: &Shard) -> bool {
+    shard.lease.as_ref().is_some_and(|lease| lease.deadline < lease.latest)
+}
+
+/// The outcome of a write shows whether the lease was live. That narrows an uncertain deadline.
+pub(super) fn learn_from_write(shard: &mut Shard, event: &Event<'_>) {
+    let Some(Mutation::Write(..)) = event.mutation() else { return };
+    let Some(lease) = &mut shard.lease else { return };
+    if event.took_effect() {
+        lease.deadline = (event.position.earliest + 1).min(lease.latest).max(lease.deadline);
+    } else if event.is_rejected_with(&["lease-expired"]) {
+        lease.latest = event.position.latest.min(lease.latest).max(lease.deadline);
+    }
 }
 
 /// A response may reveal a deadline that an unanswered call left uncertain.
 fn learn_deadline(service: &mut Service, run: &Id, name: &str, seen: &Value) {
     let Some(shard) = service.shard(run, name) else { return };
-    if shard.lease.as_ref().is_some_and(|lease| lease.deadline < lease.latest)
+    if has_uncertain_deadline(shard)
         && let Some(deadline) = natural(seen.get("deadline"))
     {
         let mut shard = shard.clone();

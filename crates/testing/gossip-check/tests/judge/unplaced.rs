@@ -124,3 +124,27 @@ fn the_search_finds_a_second_holder_whose_grant_had_no_response() {
     history.write_as_second_holder("own");
     assert_eq!(violated(&history.verdict()), [S1]);
 }
+
+#[test]
+fn a_lease_whose_grant_had_no_response_stays_expired() {
+    let verdict_after = |is_expired: bool| {
+        let mut history = History::default();
+        history.create("main");
+        history.register("main");
+        history.add("main", "acquire", r#":shard "main" :worker "a" :lease-ms 100"#, |_| ("info", "}".to_owned()));
+        // The lease may end at any time from 120 to 230 ms.
+        history.entries = 12;
+        let write = r#":shard "main" :worker "a" :fence 1 :cursor "20""#;
+        history.ok("main", "checkpoint", write, "");
+        if is_expired {
+            let log = |entry| format!(":log {{:index {entry} :effect 0 :clock {entry}0}}");
+            history.add("main", "checkpoint", write, |entry| {
+                ("fail", format!(r#"}} :error [:lease-expired ""] {}"#, log(entry)))
+            });
+        }
+        history.ok("main", "checkpoint", write, "");
+        history.verdict()
+    };
+    assert_eq!(verdict_after(false).validity, Validity::True);
+    assert_eq!(violated(&verdict_after(true)), [S1]);
+}

@@ -7,7 +7,7 @@ use crate::model::{
     Checked, Expected, Id, Mismatch, Moment, Mutation, Run, Service, Shard, read_bytes, read_cursor, read_range,
 };
 use crate::replay::events::{Event, Kind, Position, natural};
-use crate::replay::play::{check_names, check_record, listed, mutate, play};
+use crate::replay::play::{check_names, check_record, learn_from_write, listed, mutate, play};
 use crate::replay::possible::{Possible, State, TooUncertain};
 use crate::replay::unanswered::Unanswered;
 
@@ -161,7 +161,7 @@ impl<'a> Step<'_, 'a> {
                 self.service.set_shard(run, name, variant.shard.clone());
                 match check(self.service) {
                     Err(why) => mismatches.push((Some(variant.shard.fence) != fence, why)),
-                    Ok(()) if is_rejection => results.push(state.clone()),
+                    Ok(()) if is_rejection => results.push(state.after(|shard| learn_from_write(shard, event))),
                     Ok(()) => {
                         let result = |name: &Id| self.service.shard(run, name).cloned();
                         results.extend(result(name).map(|shard| variant.changed_to(shard)));
