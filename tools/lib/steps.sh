@@ -2,7 +2,7 @@
 # The steps of a long test. Each is timed and listed at the end, and a failure does not stop the following steps.
 
 # Each item is result|seconds|name|detail.
-steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked=''
+steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked='' failed_tests=''
 # The names of the steps that --strict may skip, each between two |, and the number of other skipped steps.
 may_skip='|' forbidden_skips=0
 
@@ -35,6 +35,22 @@ step() {
     "$@" || code=$?
     record "$name" "$code"
     return "$code"
+}
+
+# rust_step NAME COMMAND...: a step whose failed tests are repeated at the end, each with the start of its message.
+rust_step() {
+    local log code=0
+    log=$(mktemp)
+    step "$1" logged "$log" "${@:2}" || code=$?
+    [[ $code == 0 ]] || failed_tests+=$(grep -A2 "^thread '.* panicked at" "$log" | cut -c1-400 | tail -n 30)$'\n'
+    rm -f "$log"
+    return "$code"
+}
+
+# logged FILE COMMAND...
+logged() {
+    "${@:2}" 2>&1 | tee "$1"
+    return "${PIPESTATUS[0]}"
 }
 
 # record NAME CODE: the result of the step that started at $begun.
@@ -88,6 +104,7 @@ finish() {
     done
     printf '%-8s %5d s\n\n%d passed, %d failed, %d skipped\n' total "$SECONDS" "$passed" "$failed" "$skipped"
     [[ -z $result_file ]] || printf '{"steps": [%s\n]}\n' "$json" >"$result_file" || exit 1
+    [[ -z $failed_tests ]] || printf '\n%s' "$failed_tests"
     [[ $failed == 0 ]] || exit 1
     if [[ $strict == yes && $forbidden_skips != 0 ]]; then
         echo "$0: --strict does not allow $forbidden_skips of the skipped steps" >&2
