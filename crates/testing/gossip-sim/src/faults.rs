@@ -95,9 +95,9 @@ faults! {
     Triggered = "triggered",
     /// A paused process resumes with queued read requests, and handles its connections in any order.
     ResumeBacklog = "resume-backlog",
-    /// One node is isolated while the operator tries to replace another.
+    /// One node is isolated, or its disk hangs, while the operator tries to replace another.
     MissedMembership = "missed-membership",
-    /// A node's syncs never complete. Only in liveness mode.
+    /// A node's syncs never complete. Only in liveness mode, or during a replacement.
     HungDisk = "hung-disk",
     /// A node's links are cut and restored again and again. Only in liveness mode.
     FlappingLink = "flapping-link",

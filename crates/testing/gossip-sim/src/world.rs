@@ -175,6 +175,7 @@ pub struct World {
     /// Whether to skip the checks of the nodes' internal state.
     blind: bool,
     replacement: Option<Replacement>,
+    pretended: configuration::Pretended,
     /// The nodes whose disks were rolled back.
     rolled_back: BTreeSet<NodeId>,
     backup: Option<SnapshotRecord>,
@@ -260,6 +261,7 @@ impl World {
             #[cfg(feature = "mutants")]
             defects: Vec::new(),
             replacement: None,
+            pretended: configuration::Pretended::default(),
             rolled_back: BTreeSet::new(),
             backup: None,
             settled_at: 0,

@@ -147,7 +147,7 @@ pub fn draw(options: &Options) -> Vec<Planned> {
 }
 
 /// Uses a separate RNG stream. With five nodes, the isolated node must then catch up across a membership change.
-/// With three, the leader must reject the removal until the partition ends.
+/// With three, the leader must reject the removal until the fault ends.
 fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     let fault = Fault::MissedMembership;
     let mut rng = Subject::MissedMembership.stream(options.seed);
@@ -161,10 +161,10 @@ fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     let isolated = rng.index(options.nodes);
     let replaced = (isolated + 1 + rng.index(options.nodes - 1)) % options.nodes;
     let cut = Action::Cut(links(options.nodes, |from, to| from == isolated || to == isolated));
-    vec![
-        Planned { at, lasts, fault, action: cut },
-        Planned { at: at + rng.between(0, SECOND), lasts: 0, fault, action: Action::Replace(replaced) },
-    ]
+    let replacement = Planned { at: at + rng.between(0, SECOND), lasts: 0, fault, action: Action::Replace(replaced) };
+    // Such a node still responds to heartbeats.
+    let action = if rng.chance_ppm(300_000) { Action::HangDisk(Target::Node(isolated)) } else { cut };
+    vec![Planned { at, lasts, fault, action }, replacement]
 }
 
 /// Uses a separate RNG stream. The previous release does not announce its restarts, so it cannot detect a rolled-back

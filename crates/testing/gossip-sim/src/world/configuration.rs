@@ -8,11 +8,19 @@ use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
 
 use super::World;
 use super::excuses::Excuse;
+use super::queue::Nanos;
 use crate::invariants::{Checked, Rule, Violation, ensure};
 
+/// What a defect tells the check of removals.
+#[derive(Debug, Default)]
+pub(super) struct Pretended {
+    pub(super) contact_age: Nanos,
+    pub(super) disks_hang: bool,
+}
+
 impl World {
-    /// A leader may only remove a voter if a majority of the other voters has sent it a message
-    /// within two election timeouts.
+    /// A leader may only remove a voter if a majority of the other voters has sent it a message within two election
+    /// timeouts, and has had a working disk since the operator began.
     /// Otherwise the removal could leave a cluster that cannot commit anything.
     pub(super) fn check_removals(&self, place: usize, entries: &[Entry]) -> Checked {
         let machine = &self.machines[place];
@@ -25,12 +33,17 @@ impl World {
                 continue;
             }
             let timeout = Duration::from_nanos(Excuse::SilentVoter.length());
-            let now = machine.clock.read(self.queue.now());
+            let now = machine.clock.read(self.queue.now()) + Duration::from_nanos(self.pretended.contact_age);
             let is_recent = |id| process.last_contact.get(id).is_some_and(|at| *at + timeout >= now);
-            let reachable = voters.iter().filter(|id| **id == status.id || is_recent(*id)).count();
-            ensure(2 * reachable > voters.len(), Rule::Voters, || {
-                format!("removes node {removed}, although only {reachable} of the remaining voters {voters:?} respond")
-            })?;
+            let reachable: Vec<&NodeId> = voters.iter().filter(|id| **id == status.id || is_recent(*id)).collect();
+            let hung = self.replacement.map_or(0, |replacement| replacement.hung);
+            let writing = reachable.iter().filter(|id| hung >> self.places[***id as usize] & 1 == 0).count();
+
+            for (count, ability) in [(reachable.len(), "respond"), (writing, "can write")] {
+                ensure(2 * count > voters.len(), Rule::Voters, || {
+                    format!("removes node {removed}, although only {count} of the voters {voters:?} {ability}")
+                })?;
+            }
         }
         Ok(())
     }

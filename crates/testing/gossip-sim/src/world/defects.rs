@@ -5,7 +5,6 @@ use std::ops::Range;
 use gossip_core::consensus::{Input, Status, Token};
 use gossip_core::coordination::{Item, Op, Rejection, RunId};
 use gossip_core::starts::Starts;
-use gossip_core::time::Time;
 use raft::eraftpb::{Message, MessageType};
 
 use super::queue::Nanos;
@@ -29,8 +28,10 @@ pub enum Defect {
     ElectsAll,
     /// A follower acknowledges an entry whose index and term are this far beyond its own.
     Acknowledges { entries: u64, terms: u64 },
-    /// When a change of the members arrives, the last message from each peer is this old.
+    /// The checks take the last message from each peer to be older by this time.
     AgesContacts(Nanos),
+    /// The checks take every disk to be hung.
+    ReportsHungDisks,
     /// No further write of this node's process reaches its disk.
     LosesWrites(usize),
     /// This node's disk is corrupt. The checks may be told.
@@ -103,6 +104,8 @@ impl World {
             Defect::OccupiesLink(bytes) => {
                 self.net.capacity.transmit(&mut 0, bytes, self.queue.now(), &mut self.reach);
             }
+            Defect::AgesContacts(age) => self.pretended.contact_age = age,
+            Defect::ReportsHungDisks => self.pretended.disks_hang = true,
             Defect::EndsRun => self.done = true,
             _ => {}
         }
@@ -134,14 +137,6 @@ impl World {
 
             match (defect, &mut event) {
                 (Defect::AltersMessages(alter), Event::Deliver { message, .. }) => alter(message),
-                (Defect::AgesContacts(age), Event::Request { place, ask, .. })
-                    if matches!(**ask, Request::Change(_)) =>
-                {
-                    let machine = &mut self.machines[*place];
-                    let contact = Time::from_nanos(machine.clock.read(now).as_nanos() - age);
-                    let contacts = machine.process.iter_mut().flat_map(|process| process.last_contact.values_mut());
-                    contacts.for_each(|at| *at = contact);
-                }
                 (Defect::EmptiesBackup, _) => self.backup.iter_mut().for_each(|backup| backup.data.clear()),
                 _ => {}
             }

@@ -145,6 +145,7 @@ impl Health {
 impl World {
     /// Records the current faults. Runs after every event.
     pub(super) fn observe_health(&mut self) {
+        let mut same_processes = 0;
         let mut faults = Faults::default();
 
         for (place, machine) in self.machines.iter().enumerate() {
@@ -154,6 +155,7 @@ impl World {
             let is_healthy = is_same && !self.is_excused(Excuse::NodeFault, place);
             let has_no_vote = self.is_excused(Excuse::Replacement, place) || self.is_excused(Excuse::Learner, place);
 
+            same_processes |= Nodes::from(is_same) << place;
             faults.healthy |= Nodes::from(is_healthy) << place;
             faults.slow |= Nodes::from(self.is_excused(Excuse::SlowDisk, place)) << place;
             faults.learners |= Nodes::from(has_no_vote) << place;
@@ -166,6 +168,7 @@ impl World {
         }
 
         self.health.record(self.queue.now(), faults);
+        self.forget_recovered_disks(same_processes);
     }
 
     /// The machines to which this one's link is cut, slow or held.

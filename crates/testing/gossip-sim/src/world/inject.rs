@@ -115,7 +115,7 @@ impl World {
 
         match action {
             Action::SlowSync(_, slowness) => self.machines[place].disk.set_slowness(*slowness),
-            Action::HangDisk(_) => self.machines[place].disk.hang(),
+            Action::HangDisk(_) => self.machines[place].disk.set_hung(true),
             Action::FailSync(_) => self.machines[place].disk.fail_next_sync(),
             Action::FillDisk(_) => self.machines[place].disk.set_full(true),
             Action::FlipBit(_) => return self.flip_bit(place),
@@ -189,6 +189,7 @@ impl World {
             (Action::PauseWorker(worker), _) => self.resume_worker(*worker),
             (Action::KillAll | Action::SetBack(_), _) => (0..self.machines.len()).for_each(|place| self.start(place)),
             (Action::SlowSync(..), Some(place)) => self.machines[place].disk.set_slowness(1),
+            (Action::HangDisk(_), Some(place)) => self.machines[place].disk.set_hung(false),
             (Action::FillDisk(_), Some(place)) => {
                 self.machines[place].disk.set_full(false);
                 self.start(place);

@@ -3,6 +3,7 @@
 //! The old node is removed from the group. Once that is committed, its disk is wiped, and the machine joins as an empty
 //! node with a new id. Only one replacement runs at a time, and each step is retried until it succeeds.
 
+use gossip_check::quorum::{self, Nodes};
 use gossip_core::consensus::{Change, Group, NodeId};
 
 use super::queue::{MILLI, Nanos, SECOND};
@@ -23,6 +24,8 @@ pub(super) struct Replacement {
     /// The id of the node that is removed.
     old: NodeId,
     stage: Stage,
+    /// The machines whose disks have hung ever since the replacement began.
+    pub(super) hung: Nodes,
 }
 
 impl Replacement {
@@ -72,14 +75,27 @@ impl World {
             return self.queue.after(SECOND, Event::Start { place });
         }
         let old = self.machines[place].id;
-        self.replacement = Some(Replacement { place, old, stage: Stage::Leaves });
+        self.replacement = Some(Replacement { place, old, stage: Stage::Leaves, hung: self.hung_disks() });
         self.trace.line(self.queue.now(), || format!("operator replaces n{} (raft id {old})", place + 1));
         self.queue.after(MILLI, Event::Operator);
     }
 
+    /// Runs after every event. A new process may find entries on its disk that the previous one could not sync.
+    pub(super) fn forget_recovered_disks(&mut self, same_processes: Nodes) {
+        if let Some(replacement) = self.replacement {
+            let hung = replacement.hung & self.hung_disks() & same_processes;
+            self.replacement = Some(Replacement { hung, ..replacement });
+        }
+    }
+
+    fn hung_disks(&self) -> Nodes {
+        let hangs = |place: &usize| self.pretended.disks_hang || self.machines[*place].disk.is_hung();
+        quorum::set_of((0..self.machines.len()).filter(hangs))
+    }
+
     /// Starts the next step of the replacement, if the previous one has finished.
     pub(super) fn operate(&mut self) {
-        let Some(Replacement { place, old, stage }) = self.replacement else { return };
+        let Some(Replacement { place, old, stage, .. }) = self.replacement else { return };
         self.queue.after(POLL_INTERVAL, Event::Operator);
         // A node's applied entries are committed, even if it is no longer the leader.
         let Some(leader) = self.leader() else { return };

@@ -44,9 +44,13 @@ fn add_consensus(rows: &mut Rows) {
         rows.rule(check, |has_defect| Scenario::idle().defect_if(has_defect, defect, from..NEVER).run_until(4_000));
     }
 
-    rows.limit(Excuse::SilentVoter, (Rule::Voters, "of the remaining voters"), [390, 410], |age| {
+    rows.limit(Excuse::SilentVoter, (Rule::Voters, "respond"), [390, 410], |age| {
         let scenario = Scenario::idle().fault(Action::Replace(2), 2_000..2_000);
         scenario.defect(Defect::AgesContacts(age * MILLI), 0..NEVER).run_until(4_000)
+    });
+    rows.rule((Rule::Voters, "can write"), |has_defect| {
+        let scenario = Scenario::idle().fault(Action::Replace(2), 2_000..2_000);
+        scenario.defect_if(has_defect, Defect::ReportsHungDisks, 0..NEVER).run_until(4_000)
     });
 
     // A new node receives a snapshot.
