@@ -2,7 +2,7 @@
 
 /// Whether the node can serve.
 pub const READY: &str = "ready";
-/// The node's own id, and those of the voters that it has a connection to.
+/// The node's own id, and those of the members that it has a connection to.
 pub const CONNECTED: &str = "connected";
 /// The free space on the node's disk.
 pub const DISK_FREE: &str = "disk-free";

@@ -140,6 +140,11 @@ impl RunId {
 }
 
 impl ShardId {
+    /// A bound for searches. It sorts before every valid name.
+    pub(crate) fn lowest() -> Self {
+        ShardId("".into())
+    }
+
     /// The name in the record of a deleted shard. No request can contain it.
     pub(crate) fn vacant() -> Self {
         ShardId("".into())

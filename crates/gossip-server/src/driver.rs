@@ -1,7 +1,6 @@
 //! Runs consensus in one tokio task, and holds back messages until their writes are durable.
 
 mod budget;
-mod disk;
 mod event_loop;
 mod handle;
 mod lane;

@@ -172,7 +172,7 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
     let endpoint = endpoint
         .connect_timeout(gossip_tls::CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(Duration::from_millis(500))
+        .http2_keep_alive_interval(ping_timeout / 4)
         .keep_alive_timeout(ping_timeout)
         // Otherwise a connection that died in a partition would fail the next request, however late that comes.
         .keep_alive_while_idle(true)

@@ -43,6 +43,13 @@ impl Raft {
         self.0.raft.become_follower(self.term(), raft::INVALID_ID);
     }
 
+    /// Leads the current term again. This process must have led it before.
+    pub(super) fn resume_leadership(&mut self) {
+        self.0.raft.state = StateRole::Candidate;
+        self.0.raft.become_leader();
+        self.0.raft.bcast_append();
+    }
+
     /// Handles a vote request even while this node hears from a leader.
     pub(super) fn step_without_lease(&mut self, request: Message) -> raft::Result<()> {
         let check_quorum = std::mem::take(&mut self.0.raft.check_quorum);
@@ -103,6 +110,15 @@ impl Raft {
 
     pub(super) fn is_transferring(&self) -> bool {
         self.0.raft.lead_transferee.is_some()
+    }
+
+    pub(super) fn transferee(&self) -> Option<NodeId> {
+        self.0.raft.lead_transferee
+    }
+
+    /// The ticks since a leader's last heartbeat.
+    pub(super) fn heartbeat_elapsed(&self) -> usize {
+        self.0.raft.heartbeat_elapsed()
     }
 
     pub(super) fn has_pending_conf(&self) -> bool {

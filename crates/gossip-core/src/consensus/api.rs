@@ -76,6 +76,9 @@ pub enum Input<M: StateMachine> {
     Compare,
     /// These nodes' states differ from the majority's. The set replaces the previous one, and may include this node.
     Quarantine(BTreeSet<NodeId>),
+    /// These members report that they cannot serve clients, so another successor is preferred. The set replaces the
+    /// previous one.
+    Unready(BTreeSet<NodeId>),
     /// The result of [`Output::Encode`].
     Encoded(Box<SnapshotRecord>),
 }

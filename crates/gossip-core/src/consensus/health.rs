@@ -1,4 +1,7 @@
-//! Decides whether this node is ready, and which voters are healthy. [`super::readiness`] holds the evidence.
+//! The one definition of a healthy member. [`super::readiness`] holds the evidence.
+//!
+//! The leader judges each member by its contact, its lag and its disk. Removals, promotions and the choice of a
+//! successor use that verdict. Heartbeats carry it to each follower, whose readiness follows from it.
 
 use std::time::Duration;
 
@@ -17,30 +20,114 @@ const MAX_DELAY: Duration = Duration::from_millis(1_500);
 /// The usual lag of a follower under load, in entries.
 const MAX_LAG: u64 = 1_000;
 
+/// A disk hangs if a write is pending, and none has finished for this long.
+pub(super) const HUNG_DISK: Duration = Duration::from_secs(5);
+
+/// Why a member is not healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unhealthy {
+    /// It has failed, or was removed.
+    Stopped,
+    /// It is quarantined.
+    Differs,
+    /// Its writes do not finish. Only the node itself knows that, and its leader sees a lag.
+    DiskHangs,
+    /// The leader has not heard from it.
+    Silent,
+    /// It lacks entries that were committed a while ago.
+    Behind,
+    /// It knows no leader.
+    NoLeader,
+    /// It leads, but no majority is known to follow.
+    NoMajority,
+}
+
+impl Unhealthy {
+    /// The rest of a sentence that begins with the member's name.
+    pub fn text(self) -> &'static str {
+        match self {
+            Unhealthy::Stopped => "is stopping",
+            Unhealthy::Differs => "differs from the majority",
+            Unhealthy::DiskHangs => "has a disk that hangs",
+            Unhealthy::Silent => "does not respond",
+            Unhealthy::Behind => "does not keep up with the log",
+            Unhealthy::NoLeader => "has no leader",
+            Unhealthy::NoMajority => "leads, but no majority follows",
+        }
+    }
+}
+
+fn require(condition: bool, otherwise: Unhealthy) -> Result<(), Unhealthy> {
+    if condition { Ok(()) } else { Err(otherwise) }
+}
+
 impl<M: StateMachine> Group<M> {
     /// The number of voters that respond and keep up, including this node. Only the leader knows it.
     pub fn healthy_voters(&self) -> Option<usize> {
-        self.leads().then(|| self.conf_state.voters.iter().filter(|id| self.is_healthy(**id)).count())
+        self.leads().then(|| self.conf_state.voters.iter().filter(|id| self.health(**id).is_ok()).count())
     }
 
-    pub(super) fn is_ready(&self) -> bool {
-        let leads = || {
-            // Longer than a follower's limit, so that one node of a slow cluster stays ready.
-            let limit = 2 * self.max_delay();
-            let voters = &self.conf_state.voters;
-            let following = voters.iter().filter(|id| **id == self.id || self.was_confirmed_within(**id, limit));
-            let is_new = self.now < self.changes.leader_since + limit;
-            self.clock.is_some() && (is_new || following.count() > voters.len() / 2)
-        };
-        let follows = || {
-            let is_healthy = self.is_confirmed_by_leader();
-            // The leader knows only what this node has stored. After a change of the members, applying can take longer.
-            let has_old_entries = self.applied >= self.readiness.required_index();
-            // Only an entry of this term shows what earlier leaders have acknowledged.
-            let has_earlier_terms = self.raft.log().term(self.applied).is_ok_and(|term| term == self.raft.term());
-            is_healthy && has_old_entries && has_earlier_terms && self.applied + MAX_LAG >= self.readiness.leader_commit
-        };
-        !self.failed && !self.removed && !self.is_quarantined() && if self.leads() { leads() } else { follows() }
+    /// The leader's verdict on a member.
+    pub(super) fn health(&self, id: NodeId) -> Result<(), Unhealthy> {
+        require(!self.quarantine.contains(id), Unhealthy::Differs)?;
+        require(id != self.id || !self.disk_hangs(), Unhealthy::DiskHangs)?;
+        require(self.was_heard_within(id, self.max_delay()), Unhealthy::Silent)?;
+        require(self.has_stored(id, self.readiness.required_index()), Unhealthy::Behind)
+    }
+
+    /// Whether this node can serve, as far as consensus knows.
+    ///
+    /// # Errors
+    /// The reason why it cannot.
+    pub fn readiness(&self) -> Result<(), Unhealthy> {
+        require(!self.failed && !self.removed, Unhealthy::Stopped)?;
+        require(!self.is_quarantined(), Unhealthy::Differs)?;
+        require(!self.disk_hangs(), Unhealthy::DiskHangs)?;
+        if self.leads() {
+            return require(self.is_followed(), Unhealthy::NoMajority);
+        }
+        require(self.leader().is_some(), Unhealthy::NoLeader)?;
+        require(self.is_confirmed_by_leader() && self.has_applied_enough(), Unhealthy::Behind)
+    }
+
+    /// Whether this node's disk has a write pending, and has finished none for 5 s.
+    pub fn disk_hangs(&self) -> bool {
+        self.leadership.disk_stall(self.now) > HUNG_DISK
+    }
+
+    fn is_followed(&self) -> bool {
+        // Longer than a follower's limit, so that one node of a slow cluster stays ready.
+        let limit = 2 * self.max_delay();
+        let voters = &self.conf_state.voters;
+        let following = voters.iter().filter(|id| **id == self.id || self.was_confirmed_within(**id, limit));
+        let is_new = self.now < self.changes.leader_since + limit;
+        self.clock.is_some() && (is_new || following.count() > voters.len() / 2)
+    }
+
+    /// The leader knows only what this node has stored. After a change of the members, applying can take longer.
+    fn has_applied_enough(&self) -> bool {
+        let has_old_entries = self.applied >= self.readiness.required_index();
+        // Only an entry of this term shows what earlier leaders have acknowledged.
+        let has_earlier_terms = self.raft.log().term(self.applied).is_ok_and(|term| term == self.raft.term());
+        has_old_entries && has_earlier_terms && self.applied + MAX_LAG >= self.readiness.leader_commit
+    }
+
+    /// Whether the leader knows that a member has this entry on its disk.
+    pub(super) fn has_stored(&self, id: NodeId, index: u64) -> bool {
+        self.raft.progress(id).is_some_and(|progress| progress.matched >= index)
+    }
+
+    /// Whether a member has sent a message just now. A healthy one may have been silent for longer.
+    pub(super) fn is_responsive(&self, id: NodeId) -> bool {
+        self.was_heard_within(id, self.contact_timeout())
+    }
+
+    fn was_heard_within(&self, id: NodeId, time: Duration) -> bool {
+        id == self.id || self.contacts.get(id).message.is_some_and(|at| at + time > self.now)
+    }
+
+    fn contact_timeout(&self) -> Duration {
+        self.config.election_timeout() * 2
     }
 
     fn is_confirmed_by_leader(&self) -> bool {
@@ -61,14 +148,8 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// A long election timeout suits a network with long delays.
-    fn max_delay(&self) -> Duration {
+    pub(super) fn max_delay(&self) -> Duration {
         MAX_DELAY.max(self.contact_timeout())
-    }
-
-    fn is_healthy(&self, id: NodeId) -> bool {
-        let required = self.readiness.required_index();
-        let keeps_up = self.raft.progress(id).is_some_and(|progress| progress.matched >= required);
-        keeps_up && !self.quarantine.contains(id) && self.was_heard_within(id, self.max_delay())
     }
 
     pub(super) fn sample_commit(&mut self) {
@@ -82,7 +163,7 @@ impl<M: StateMachine> Group<M> {
     /// Adds the times, and tells a follower whether it is healthy. Called for each message that this node sends.
     pub(super) fn report_health(&self, message: &mut Message) {
         let is_behind = match message.get_msg_type() {
-            MessageType::MsgAppend | MessageType::MsgHeartbeat => !self.is_healthy(message.to),
+            MessageType::MsgAppend | MessageType::MsgHeartbeat => self.health(message.to).is_err(),
             MessageType::MsgHeartbeatResponse => false,
             // Raft uses the other fields here.
             MessageType::MsgAppendResponse => return wire::set_time(message, self.now),

@@ -5,7 +5,7 @@
 //!
 //! * **The leader changes when another node would clearly commit faster.** A leader sees that when its followers commit
 //!   without it, and hands over ([`commits`]). A follower sees it by pinging the others, and takes over ([`takeover`]).
-//! * **An election gets the time that a commit needs** ([`timer`]).
+//! * **An election or a hand-over gets the time that a commit needs** ([`timer`]).
 
 mod commits;
 mod peers;
@@ -82,8 +82,8 @@ impl Leadership {
         match observation {
             Observation::Tick => return self.tick(view),
             Observation::Progress if view.leads() => {
-                let to = self.commits.update(view, &self.peers).filter(|_| self.settings.replaces_slow_leader)?;
-                return Some(Action::HandOver { to, cause: Cause::SlowDisk });
+                let is_slow = self.commits.update(view, &self.peers) && self.settings.replaces_slow_leader;
+                return is_slow.then_some(Action::HandOver(Cause::SlowDisk));
             }
             Observation::Progress => {}
             Observation::WriteStarted(ticket) => self.syncs.start(ticket, now),
@@ -143,18 +143,28 @@ impl Leadership {
 
     fn tick(&mut self, view: &View) -> Option<Action> {
         self.peers.expire(view, self.settings.election_timeout);
-        self.timer.update(view, &self.peers, self.syncs.is_writing());
+        self.timer.update(view, &self.peers, &self.syncs);
+        if self.timer.is_stopped() {
+            let until = view.now + self.transfer_timeout();
+            self.intent = self.intended(view.now).map(|cause| (cause, until));
+        }
+
         if view.leads() {
             let of_entry = self.commits.delay(view, &self.peers);
             let of_sync =
                 view.holds_entries.then(|| Delay { time: self.syncs.longest(view.now), cause: Cause::SlowDisk });
             self.takeover.record_delay(of_entry.max(of_sync.unwrap_or_default()), view.now);
-            return None;
+            // The pongs show whether the successor is writing.
+            return view.transferee.and_then(|_| self.ping(view));
         }
         let is_heard =
             |leader| self.peers.responds(leader) && view.silence(leader) <= self.settings.election_timeout / 2;
         let is_content = view.leader.is_some_and(is_heard) && self.takeover.slow_delay().is_none();
-        if is_content || view.now < self.next_ping || !view.voters.contains(&view.id) {
+        if is_content { None } else { self.ping(view) }
+    }
+
+    fn ping(&mut self, view: &View) -> Option<Action> {
+        if view.now < self.next_ping || !view.voters.contains(&view.id) {
             return None;
         }
         self.next_ping = view.now + self.settings.heartbeat_interval;
@@ -187,6 +197,16 @@ impl Leadership {
     /// The election timeout that is now in effect.
     pub(super) fn election_timeout(&self) -> Duration {
         self.timer.timeout()
+    }
+
+    /// Whether an election or a hand-over is waiting for syncs. Its timeout has then not begun.
+    pub(super) fn waits_for_disks(&self) -> bool {
+        self.timer.is_stopped()
+    }
+
+    /// For how long this node's disk has had a sync pending, and finished none.
+    pub(super) fn disk_stall(&self, now: Time) -> Duration {
+        self.syncs.stall(now)
     }
 
     /// The time after which a transfer has failed.

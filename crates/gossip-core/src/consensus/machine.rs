@@ -1,5 +1,6 @@
 //! The interface of a replicated state machine.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -68,11 +69,11 @@ pub trait StateMachine: Debug {
     }
 
     /// The keys whose waiters should be retried after this result. Keys that are not among `_waiting` may be left out.
-    fn released_by(
+    fn released_by<Q>(
         &self,
         _: &Self::Command,
         _: &Self::Answer,
-        _waiting: &mut dyn Iterator<Item = &Self::WaitKey>,
+        _waiting: &BTreeMap<Self::WaitKey, Q>,
     ) -> Vec<Self::WaitKey> {
         Vec::new()
     }

@@ -24,7 +24,7 @@ pub(super) struct Waiter<M: StateMachine> {
 }
 
 #[derive(Debug)]
-struct Queue<M: StateMachine> {
+pub(super) struct Queue<M: StateMachine> {
     /// The waiters, by position. They are boxed, because a map allocates room for eleven values at once.
     waiting: BTreeMap<i64, Box<Waiter<M>>>,
     /// Whether the first waiter's command has been proposed. The other waiters wait for its result.
@@ -72,8 +72,8 @@ impl<M: StateMachine> Waiters<M> {
         self.places.len()
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &M::WaitKey> {
-        self.queues.keys()
+    pub(super) fn queues(&self) -> &BTreeMap<M::WaitKey, Queue<M>> {
+        &self.queues
     }
 
     pub(super) fn has_queue(&self, key: &M::WaitKey) -> bool {

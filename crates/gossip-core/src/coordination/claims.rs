@@ -17,6 +17,10 @@ pub(super) struct Claims {
     free: BTreeSet<(u64, Arc<Range>, Slot)>,
     /// The other shards with a recorded lease, by deadline.
     leased: BTreeSet<(Stamp, Slot)>,
+    /// The time as of which `expired` counts.
+    counted_at: Stamp,
+    /// How many of the leases in `leased` had expired by then.
+    expired: u64,
 }
 
 impl Claims {
@@ -27,7 +31,10 @@ impl Claims {
         }
         match &shard.lease {
             None => self.free.insert((shard.timing.turn, shard.range.clone(), slot)),
-            Some(lease) => self.leased.insert((lease.deadline, slot)),
+            Some(lease) => {
+                self.expired += u64::from(lease.deadline <= self.counted_at);
+                self.leased.insert((lease.deadline, slot))
+            }
         };
     }
 
@@ -36,10 +43,17 @@ impl Claims {
         if shard.status != ShardStatus::Active {
             return;
         }
-        let leased = shard.lease.as_ref().is_some_and(|lease| self.leased.remove(&(lease.deadline, slot)));
+        let leased = shard.lease.as_ref().is_some_and(|lease| self.remove_lease(lease.deadline, slot));
         if !leased {
             self.free.remove(&(shard.timing.turn, shard.range.clone(), slot));
         }
+    }
+
+    /// Returns whether the lease was in `leased`.
+    fn remove_lease(&mut self, deadline: Stamp, slot: Slot) -> bool {
+        let was_listed = self.leased.remove(&(deadline, slot));
+        self.expired -= u64::from(was_listed && deadline <= self.counted_at);
+        was_listed
     }
 
     /// The next shard to grant. Each expired lease is visited once, so a claim takes amortized O(log n), even after a
@@ -49,7 +63,7 @@ impl Claims {
             if live(deadline) {
                 break;
             }
-            self.leased.pop_first();
+            self.remove_lease(deadline, slot);
             let Shard { timing, range, .. } = &shards[slot as usize];
             self.free.insert((timing.turn, range.clone(), slot));
         }
@@ -67,9 +81,9 @@ impl Claims {
         self.leased.first().map(|&(deadline, _)| deadline)
     }
 
-    /// The shards whose leases are live at `now`.
-    pub(super) fn held(&self, now: Stamp) -> impl Iterator<Item = Slot> + '_ {
-        self.leased.range((now.after(1), 0)..).map(|&(_, slot)| slot)
+    /// The deadline and the slot of each lease from `first` on, in that order.
+    pub(super) fn leases_from(&self, first: (Stamp, Slot)) -> impl Iterator<Item = (Stamp, Slot)> + '_ {
+        self.leased.range(first..).copied()
     }
 
     /// The earliest deadline of a lease that is live at `now`.
@@ -77,19 +91,21 @@ impl Claims {
         self.leased.range((now.after(1), 0)..).next().map(|&(deadline, _)| deadline)
     }
 
-    /// The number of leases that are live at `now`. It counts expired and live leases from both ends, and stops when
-    /// either side is exhausted. That is quick both in normal operation and after a crash has let many leases expire.
+    /// Counts the leases that have expired since the last call. Each is visited once.
+    pub(super) fn count_expired(&mut self, now: Stamp) {
+        self.expired = self.leased.len() as u64 - self.live(now);
+        self.counted_at = self.counted_at.max(now);
+    }
+
+    /// The number of live leases and their earliest deadline, as of the last [`Self::count_expired`].
+    pub(super) fn counted(&self) -> (u64, Option<Stamp>) {
+        (self.leased.len() as u64 - self.expired, self.next_expiry(self.counted_at))
+    }
+
+    /// The number of leases that are live at `now`.
     pub(super) fn live(&self, now: Stamp) -> u64 {
-        let total = self.leased.len() as u64;
-        for (counted, (early, late)) in (0..).zip(self.leased.iter().zip(self.leased.iter().rev())) {
-            if early.0 > now {
-                return total - counted;
-            }
-            if late.0 <= now {
-                return counted;
-            }
-        }
-        0
+        let uncounted = self.leases_from((self.counted_at.after(1), 0)).take_while(|(deadline, _)| *deadline <= now);
+        self.leased.len() as u64 - self.expired - uncounted.count() as u64
     }
 
     /// Whether a claim would find a shard without looking at leases.

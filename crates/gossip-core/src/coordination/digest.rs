@@ -19,13 +19,15 @@ use crate::consensus::Encoder;
 impl State {
     /// Copies the state cheaply. The returned function encodes that copy.
     pub(super) fn digest_encoder(&self) -> Encoder {
-        let Data { quotas, clock, tenants, idle, floor, settings, is_disk_low, rises, usage, excess } = &self.data;
+        let Data { quotas, clock, tenants, idle, floor, settings, is_disk_low, rises, usage, sums, excess } =
+            &self.data;
         let own = (quotas.clone(), *clock, idle.clone(), *floor, settings.clone(), rises.clone(), tenants.len());
-        let sizes = (*is_disk_low, *usage, *excess, self.spare.clone());
-        let mut parts = vec![part((self.level, self.expiries.clone(), own, sizes))];
-        for (name, Tenant { runs, shards, floor, deletions, deleted_at, usage }) in tenants {
+        let sizes = (*is_disk_low, *usage, *sums, *excess, self.spare.clone());
+        let indexes = (self.expiries.clone(), self.lease_ends.clone(), self.surveyed.clone());
+        let mut parts = vec![part((self.level, indexes, own, sizes))];
+        for (name, Tenant { runs, shards, floor, deletions, deleted_at, usage, sums }) in tenants {
             let deletions = (deletions.clone(), deleted_at.clone());
-            parts.push(part((name.clone(), runs.len(), *shards, *floor, deletions, *usage)));
+            parts.push(part((name.clone(), runs.len(), *shards, *floor, deletions, *usage, *sums)));
             for (name, run) in runs {
                 parts.extend([part(name.clone()), of_run(run, *clock)]);
             }

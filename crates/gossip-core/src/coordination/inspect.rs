@@ -94,11 +94,6 @@ impl RunRef<'_> {
         self.run.shards.count() as usize
     }
 
-    /// Whether the run is a pool.
-    pub fn is_pool(&self) -> bool {
-        self.run.is_pool()
-    }
-
     /// Copies the run. This clones one pointer for each page of shard records.
     pub fn freeze(&self) -> FrozenRun {
         let members = self.run.pool.iter().flat_map(|pool| &pool.members);

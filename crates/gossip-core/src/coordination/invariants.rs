@@ -10,7 +10,8 @@ use super::range::{Key, Range};
 use super::run::Run;
 use super::shard::Shard;
 use super::size::ShardSizes;
-use super::state::State;
+use super::state::{State, Tenant};
+use super::sums::{Footprint, Sums};
 use crate::mutants::Planted;
 
 /// A violated invariant.
@@ -100,8 +101,25 @@ impl State {
                     },
                 )?;
             }
+            self.check_sums(tenant_name, tenant)?;
         }
         Ok(())
+    }
+
+    /// A tenant's sums are those of its runs, and count only the leases that are live now.
+    fn check_sums(&self, name: &TenantId, tenant: &Tenant) -> Result<(), Violation> {
+        let first_live = (self.data.clock.after(1), 0);
+        let mut actual = Sums::default();
+        for run in tenant.runs.values() {
+            let live_leases = run.claims.leases_from(first_live).count() as u64;
+            actual.replace(&Sums::default(), &Sums { live_leases, ..Footprint::of(run).sums });
+        }
+
+        if actual == tenant.sums {
+            return Ok(());
+        }
+        let what = format!("the tenant has {actual:?}, but counts {:?}", tenant.sums);
+        Err(Violation { rule: Rule::Bookkeeping, tenant: name.clone(), run: None, shard: None, what })
     }
 
     /// The queue of idle tenants holds exactly the tenants without runs, each once.

@@ -70,7 +70,7 @@ impl QuotaSettings {
         }
     }
 
-    pub(super) fn change(&mut self, tenant: &TenantId, change: &QuotaChange) -> Result<(), Rejection> {
+    fn change(&mut self, tenant: &TenantId, change: &QuotaChange) -> Result<(), Rejection> {
         let set = |old: Option<u64>, new: Option<u64>| new.map_or(old, |new| (new > 0).then_some(new));
         let changed = |old: Amounts| Amounts {
             bytes: set(old.bytes, change.bytes),
@@ -136,7 +136,19 @@ impl Data {
         Excess { over_share: size.saturating_sub(share), over_ceiling: size.saturating_sub(ceiling_for(share)) }
     }
 
-    /// Recomputes the tenants' excess after quotas have changed.
+    /// Changes quotas, and updates the excess of the tenants to which they apply.
+    pub(super) fn change_quotas(&mut self, tenant: &TenantId, change: &QuotaChange) -> Result<(), Rejection> {
+        let before = self.excess_of(tenant);
+        self.settings.change(tenant, change)?;
+        if change.is_for_tenant && change.cluster_bytes.is_none() {
+            self.excess = self.excess.replacing(before, self.excess_of(tenant));
+        } else {
+            self.recount_excess();
+        }
+        Ok(())
+    }
+
+    /// Recomputes the excess after the quotas of all tenants have changed.
     pub(super) fn recount_excess(&mut self) {
         let none = Excess::default();
         self.excess = self.tenants.keys().fold(none, |sum, name| sum.replacing(none, self.excess_of(name)));

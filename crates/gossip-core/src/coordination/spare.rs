@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use super::ids::{RunId, TenantId};
 use super::state::State;
-use super::tenants::Footprint;
 
 /// Where the spare responses are. Derived from the runs.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -60,12 +59,11 @@ impl State {
     /// Drops the spare responses of one of a tenant's shards. `None` if there are none.
     fn drop_oldest(&mut self, tenant: &TenantId) -> Option<()> {
         let name = self.spare.oldest_run(tenant)?;
-        let run = self.data.tenants.get_mut(tenant)?.runs.get_mut(&name)?;
-        let (_, slot) = run.shards.oldest_spare()?;
-        let before = Footprint::of(run);
-        run.log.drop_responses(slot, &mut run.shards, self.planted);
-        let after = Footprint::of(run);
-        self.account(tenant, &name, before, after);
-        Some(())
+        let planted = self.planted;
+        self.change_run(tenant, &name, |run| {
+            let (_, slot) = run.shards.oldest_spare()?;
+            run.log.drop_responses(slot, &mut run.shards, planted);
+            Some(())
+        })?
     }
 }

@@ -1,5 +1,6 @@
 //! Wait queues: an acquire waits for its shard, and a claim for any shard of its run.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::answer::Answer;
@@ -37,9 +38,13 @@ impl WaitKey {
         command.run.is_locks().then(|| WaitKey::shard(command, &lease.shard))
     }
 
-    fn is_in_run_of(&self, command: &Command) -> bool {
-        let (WaitKey::Shard(tenant, run, _) | WaitKey::Run(tenant, run)) = self;
-        (tenant, run) == (&command.tenant, &command.run)
+    /// Those of the queues that belong to the command's run.
+    fn in_run_of<Q>(command: &Command, waiting: &BTreeMap<WaitKey, Q>) -> Vec<WaitKey> {
+        let is_in_run = |key: &&WaitKey| matches!(key, WaitKey::Shard(tenant, run, _) if (tenant, run) == (&command.tenant, &command.run));
+        let first = WaitKey::shard(command, &ShardId::lowest());
+        let acquires = waiting.range(first..).map(|(key, _)| key).take_while(is_in_run).cloned();
+        let claims = Some(WaitKey::run(command)).filter(|key| waiting.contains_key(key));
+        acquires.chain(claims).collect()
     }
 }
 
@@ -80,16 +85,16 @@ impl State {
 
     /// The queues to retry after a command.
     /// A retry may also get a final rejection, for example because the shard is Done.
-    pub(super) fn woken_by<'a>(
+    pub(super) fn woken_by<Q>(
         &self,
         command: &Command,
         answer: &Result<Answer, Rejection>,
-        waiting: impl Iterator<Item = &'a WaitKey>,
+        waiting: &BTreeMap<WaitKey, Q>,
     ) -> Vec<WaitKey> {
         if answer.is_err() {
             return Vec::new();
         }
-        let whole_run = || waiting.filter(|key| key.is_in_run_of(command)).cloned().collect();
+        let whole_run = || WaitKey::in_run_of(command, waiting);
         let has_limit = || self.run(&command.tenant, &command.run).is_ok_and(|run| run.limit.is_some());
         match command.op.wakes() {
             Wakes::Nothing => Vec::new(),

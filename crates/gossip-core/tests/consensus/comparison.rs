@@ -66,7 +66,7 @@ fn a_quarantined_node_neither_leads_nor_reads_but_still_counts_for_commits() {
         net.input(bad, Input::Query { token: Token(900), query: (), consistency: Consistency::Stale });
         order_to_campaign(&mut net, leader, bad);
         let transfer = net.change(leader, Change::TransferLeader { to: Some(format!("n{bad}")) });
-        net.run(SECOND);
+        net.run(SECOND * 2);
         for read in [pending, 900] {
             assert_eq!(net.replies[&read], Reply::Refused(Refusal::Quarantined));
         }

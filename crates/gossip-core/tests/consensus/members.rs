@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::consensus::{Change, Config, Recovered, Refusal, Role};
+use gossip_core::consensus::{Change, Config, Input, Recovered, Refusal, Role};
 use gossip_core::mutants::Planted;
 
 use crate::net::{Net, Reply};
@@ -53,55 +53,120 @@ fn two_members_cannot_share_an_address() {
     assert_eq!(add(&mut net, "n5"), Reply::Refused(refused));
 }
 
-/// Removing a live node of three while another is down would leave two voters, of which one responds. No membership
-/// change could be committed after that.
-#[test]
-fn a_voter_that_the_majority_needs_is_not_removed() {
-    let mut net = Net::new(3, 10, Config::default());
-    let leader = net.await_leader();
-    let healthy = leader % 3 + 1;
-    let dead = (leader + 1) % 3 + 1;
-    net.run(SECOND);
-    net.crash(dead);
-    net.run(SECOND * 5);
-    let remove = |net: &mut Net, id: u64| {
-        let token = net.change(leader, Change::RemoveNode { name: format!("n{id}") });
-        net.run(SECOND);
-        net.replies[&token].clone()
-    };
-    for needed in [healthy, leader] {
-        let reply = remove(&mut net, needed);
-        let Reply::Refused(Refusal::BadChange { field: "node", problem }) = reply else { panic!("{reply:?}") };
-        assert!(problem.contains("only 1 of 2 voters would respond"), "{problem}");
-    }
-    assert_eq!(remove(&mut net, dead), Reply::Changed(dead));
-    assert_eq!(remove(&mut net, healthy), Reply::Changed(healthy), "a single voter is a majority");
+fn await_reply(net: &mut Net, leader: u64, change: Change) -> Reply {
+    let token = net.change(leader, change);
+    net.run_until("a response", |net| net.replies.contains_key(&token));
+    net.replies[&token].clone()
 }
 
-/// A leader whose removal is requested transfers leadership, and the request is retried immediately. The new leader has
-/// only received messages from the old leader so far, so it must return a transient error.
+fn removal(id: u64) -> Change {
+    Change::RemoveNode { name: format!("n{id}") }
+}
+
+/// Removing a healthy node of three would leave two voters, of which one works. No membership change could be
+/// committed after that. The cluster is idle, so nobody has noticed the hung disk.
 #[test]
-fn a_new_leader_defers_a_removal_until_it_knows_which_nodes_respond() {
-    let mut net = Net::new(3, 10, Config::default());
-    let old = net.await_leader();
-    net.run(SECOND * 5);
-    let name = format!("n{old}");
-    let token = net.change(old, Change::RemoveNode { name: name.clone() });
-    net.run_until("the hand-over", |net| net.replies.contains_key(&token));
-    let Reply::Refused(Refusal::NotLeader { leader: Some(successor) }) = net.replies[&token] else {
-        panic!("{:?}", net.replies[&token])
-    };
-    net.run_until("election of the new leader", |net| net.group(successor).status().role == Role::Leader);
-    let mut tries = 0;
-    loop {
-        let token = net.change(successor, Change::RemoveNode { name: name.clone() });
-        net.run_until("an answer", |net| net.replies.contains_key(&token));
-        tries += 1;
-        match &net.replies[&token] {
-            Reply::Changed(removed) if *removed == old => break,
-            Reply::Refused(Refusal::ChangeInProgress) if tries < 1000 => net.run(Duration::from_millis(1)),
-            other => panic!("try {tries}: {other:?}"),
+fn a_voter_that_the_majority_needs_is_not_removed() {
+    for (is_dead, reason) in [(true, "does not respond"), (false, "does not keep up with the log")] {
+        let (mut net, leader) = Net::settled(3, 10);
+        let healthy = leader % 3 + 1;
+        let faulty = (leader + 1) % 3 + 1;
+        net.slow_disks.insert(faulty, 1_000_000);
+        if is_dead {
+            net.crash(faulty);
         }
+
+        for needed in [healthy, leader] {
+            let reply = await_reply(&mut net, leader, removal(needed));
+            let Reply::Refused(Refusal::BadChange { field: "node", problem }) = reply else { panic!("{reply:?}") };
+            assert!(problem.contains("only 1 of 2 voters would be healthy"), "{problem}");
+            assert!(problem.ends_with(&format!("n{faulty} {reason}")), "{problem}");
+        }
+        let reply = await_reply(&mut net, leader, Change::TransferLeader { to: Some(format!("n{faulty}")) });
+        assert_eq!(reply, Reply::Refused(Refusal::BadChange { field: "to", problem: format!("n{faulty} {reason}") }));
+
+        assert_eq!(await_reply(&mut net, leader, removal(faulty)), Reply::Changed(faulty));
+        assert_eq!(await_reply(&mut net, leader, removal(healthy)), Reply::Changed(healthy), "one voter is a majority");
+    }
+}
+
+/// The new leader has only received messages from the old one so far.
+#[test]
+fn a_new_leader_removes_its_predecessor_on_fast_and_slow_disks() {
+    for sync in [0, 300, 1_000] {
+        let (mut net, old) = Net::settled(3, 10);
+        net.slow_disks = (1..=3).map(|id| (id, sync)).collect();
+        let reply = await_reply(&mut net, old, removal(old));
+        let Reply::Refused(Refusal::NotLeader { leader: Some(successor) }) = reply else { panic!("{reply:?}") };
+
+        // Raft allows no change until the new leader has applied the entries of its predecessor.
+        let replies = std::iter::repeat_with(|| {
+            net.run(Duration::from_millis(1));
+            await_reply(&mut net, successor, removal(old))
+        });
+        let reply = replies.take(5_000).find(|reply| *reply != Reply::Refused(Refusal::ChangeInProgress));
+        assert_eq!(reply, Some(Reply::Changed(old)), "syncs of {sync} ms");
+    }
+}
+
+/// Submits 500 commands a second for this long.
+fn load(net: &mut Net, leader: u64, time: Duration) {
+    for _ in 0..time.as_millis() / 20 {
+        for command in 0..10 {
+            net.submit(leader, command, NO_WAIT);
+        }
+        net.run(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn a_learner_with_a_slow_disk_is_promoted_under_load() {
+    let (mut net, leader) = Net::settled(3, 10);
+    await_reply(&mut net, leader, Change::AddNode { name: "n4".into(), address: "x:4".into() });
+    net.slow_disks.insert(4, 300);
+    net.add_host(4, Recovered::default());
+    load(&mut net, leader, SECOND * 2);
+    assert_eq!(net.group(leader).healthy_voters(), Some(4));
+}
+
+#[test]
+fn a_transfer_reaches_its_target_on_steadily_slow_disks() {
+    // The leader's sync time comes first.
+    for syncs in [[150; 3], [300; 3], [900; 3], [0, 400, 400]] {
+        let (mut net, leader) = Net::settled(3, 10);
+        let target = leader % 3 + 1;
+        net.slow_disks = (0..).zip(syncs).map(|(n, sync)| ((leader - 1 + n) % 3 + 1, sync)).collect();
+        let terms = net.leaders.len();
+
+        load(&mut net, leader, SECOND / 5);
+        let token = net.change(leader, Change::TransferLeader { to: Some(format!("n{target}")) });
+        while !net.replies.contains_key(&token) {
+            load(&mut net, leader, SECOND / 50);
+        }
+        assert_eq!((&net.replies[&token], net.leaders.len()), (&Reply::Changed(target), terms + 1), "{syncs:?}");
+    }
+}
+
+#[test]
+fn a_transfer_to_a_hung_disk_pauses_writes_only_briefly() {
+    let (mut net, leader) = Net::settled(3, 10);
+    let target = leader % 3 + 1;
+    net.slow_disks.insert(target, 1_000_000);
+    net.change(leader, Change::TransferLeader { to: Some(format!("n{target}")) });
+    net.run(SECOND);
+    let token = net.submit(leader, 1, NO_WAIT);
+    net.run(SECOND / 10);
+    assert_eq!(net.replies[&token], Reply::Applied(Ok(1)));
+}
+
+#[test]
+fn a_successor_that_serves_clients_is_preferred() {
+    for offset in [0, 1] {
+        let (mut net, leader) = Net::settled(3, 10);
+        let unready = (leader + offset) % 3 + 1;
+        net.input(leader, Input::Unready([unready].into()));
+        let reply = await_reply(&mut net, leader, Change::TransferLeader { to: None });
+        assert_eq!(reply, Reply::Changed(6 - leader - unready));
     }
 }
 
@@ -161,10 +226,14 @@ pub(crate) fn inherit_its_own_removal(planted: Planted) {
     let successor = old % 3 + 1;
     let third = (old + 1) % 3 + 1;
     net.run(SECOND);
-    net.isolate(third);
     net.cut.insert((successor, old));
-    net.change(old, Change::RemoveNode { name: format!("n{successor}") });
-    let asked = net.group(old).status().last_index;
+    net.change(old, removal(successor));
+    // The removal follows the entry with which its guard tests the disks.
+    let asked = net.group(old).status().last_index + 1;
+    while net.group(old).status().last_index < asked {
+        net.run(Duration::from_micros(100));
+    }
+    net.isolate(third);
     net.run_until("replication to the next leader", |net| net.group(successor).status().last_index == asked);
     net.run(Duration::from_millis(10));
     net.crash(old);
@@ -172,7 +241,10 @@ pub(crate) fn inherit_its_own_removal(planted: Planted) {
     net.cut.clear();
     net.start(old);
     order_to_campaign(&mut net, old, successor);
+    // The others must not campaign while the successor stores its vote.
+    net.paused.extend([old, third]);
     net.run_until("election of the new leader", |net| net.group(successor).status().role == Role::Leader);
+    net.paused.clear();
     net.run_until("removal of the leader", |net| net.group(successor).is_removed());
     assert_eq!(net.group(successor).status().role, Role::Follower);
     net.run(SECOND * 2);

@@ -49,7 +49,7 @@ impl StateMachine for List {
         (*command < -1_000).then_some(Turn { key: (), waited: Duration::ZERO, free_at: Stamp(0) })
     }
 
-    fn released_by(&self, command: &i64, _: &Self::Answer, _: &mut dyn Iterator<Item = &()>) -> Vec<()> {
+    fn released_by<Q>(&self, command: &i64, _: &Self::Answer, _: &BTreeMap<(), Q>) -> Vec<()> {
         if *command == 0 { vec![()] } else { vec![] }
     }
 

@@ -73,6 +73,40 @@ fn a_latency_peak_causes_no_election_and_does_not_delay_a_later_failover() {
 }
 
 #[test]
+fn a_leader_resumes_its_term_after_a_sudden_rise_of_the_latency() {
+    for (nodes, round_trip) in [(3, 300), (3, 600), (3, 1_000), (5, 1_000)] {
+        for seed in 0..5 {
+            let (mut net, leader) = Net::settled(nodes, seed);
+            net.latency = round_trip / 2;
+            // Timestamps after the mark of a comparison must not be above those of the resumed leader.
+            net.input(leader, Input::Compare);
+            net.run(SECOND / 10);
+            net.submit(leader, 1, NO_WAIT);
+
+            net.run(Duration::from_millis(2 * round_trip + 100));
+            assert_serves(&mut net, leader);
+            net.run(SECOND * 5);
+            assert_eq!((net.leaders.len(), net.leader(), &net.fatal[..]), (1, Some(leader), &[][..]), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_leader_does_not_resume_after_a_restart() {
+    let (mut net, leader) = Net::settled(3, 1);
+    net.delayed.extend((1..=3).map(|from| ((from, leader), Vec::new())));
+    net.paused.extend((1..=3).filter(|id| *id != leader));
+    net.run(SECOND / 2);
+    net.crash(leader);
+    net.start(leader);
+
+    for response in std::mem::take(&mut net.delayed).into_values().flatten() {
+        net.input(leader, Input::Message(Box::new(response)));
+        assert_eq!(net.group(leader).leading_term(), None);
+    }
+}
+
+#[test]
 fn a_transfer_succeeds_between_distant_nodes() {
     let (mut net, old) = Net::settled(5, 2);
     let next = old % 5 + 1;
@@ -123,22 +157,20 @@ fn a_leader_does_not_hand_over_to_the_slow_one_that_it_has_replaced() {
 }
 
 #[test]
-fn a_replaced_leader_is_chosen_again_much_later_or_if_the_others_are_far_behind() {
-    for (lag, seconds_later) in [(100, 0), (1, 10)] {
+fn a_replaced_leader_is_chosen_again_much_later_or_if_the_others_are_unhealthy() {
+    for (lag, seconds_later) in [(SECOND * 2, 0), (SECOND / 5, 10)] {
         let (mut net, slow, successor) = replace_slow_leader(3, 3);
         net.delayed_data.clear();
         net.run(SECOND * seconds_later);
 
         let behind = (1..=3).find(|id| ![slow, successor].contains(id)).unwrap();
         net.delayed_data.insert((successor, behind), Vec::new());
-        for command in 0..lag {
-            net.submit(successor, command, NO_WAIT);
-        }
-        net.run(SECOND / 5);
+        net.submit(successor, 1, NO_WAIT);
+        net.run(lag);
 
         net.change(successor, Change::TransferLeader { to: None });
         net.run(SECOND / 5);
-        assert_eq!(net.leader(), Some(slow), "a lag of {lag}, {seconds_later} s later");
+        assert_eq!(net.leader(), Some(slow), "a lag of {lag:?}, {seconds_later} s later");
     }
 }
 

@@ -1,5 +1,7 @@
 //! A state machine with a manual clock, and constructors for commands.
 
+use std::collections::BTreeMap;
+
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::*;
@@ -194,4 +196,8 @@ pub(crate) fn granted(answer: Answer) -> Grant {
         Answer::Granted(grant) => grant,
         other => panic!("{other:?}"),
     }
+}
+
+pub(crate) fn queues(keys: &[WaitKey]) -> BTreeMap<WaitKey, ()> {
+    keys.iter().map(|key| (key.clone(), ())).collect()
 }

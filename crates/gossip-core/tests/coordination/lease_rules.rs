@@ -231,7 +231,7 @@ fn a_claim_takes_new_shards_in_key_order_and_then_the_least_recently_granted() {
 fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     let mut world = World::with_roots(vec![spec("a", "", "g"), spec("b", "g", "")]);
     world.state.set_level(Level::NEWEST);
-    assert_eq!((world.shard("a").moved, world.state.longest_stall()), (None, None));
+    assert_eq!((world.shard("a").moved, Survey::of(&world.state).longest_stall), (None, None));
     world.grant("a", "w");
     world.now += 100;
     world.grant("b", "w");
@@ -244,16 +244,16 @@ fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     world.now += 50;
     world.ok("r", checkpoint("a", "w", 1, "d"));
     assert_eq!((world.shard("a").moved, world.shard("b").moved), (Some(Stamp(world.now)), None));
-    assert_eq!(world.state.longest_stall(), Some(250), "shard b has had no checkpoint since its grant");
+    assert_eq!(Survey::of(&world.state).longest_stall, Some(250), "shard b has had no checkpoint since its grant");
     world.ok("r", release("b", "w", 1));
-    assert_eq!(world.state.longest_stall(), Some(0));
+    assert_eq!(Survey::of(&world.state).longest_stall, Some(0));
 }
 
 #[test]
 fn at_level_0_no_stall_is_reported() {
     let mut world = World::one_shard();
     world.grant("s", "w");
-    assert_eq!(world.state.longest_stall(), None);
+    assert_eq!(Survey::of(&world.state).longest_stall, None);
 }
 
 #[test]

@@ -105,7 +105,7 @@ fn waiters_at_the_limit_are_woken_by_any_lease_end_and_by_a_new_limit() {
             assert_eq!(world.state.blocked_on(&command(blocked), &rejection), Some((key, Stamp(world.now + LEASE))));
         }
         let answer = world.call("r", op.clone());
-        assert_eq!(world.state.released_by(&command(op), &answer, &mut waiting.iter()), waiting);
+        assert_eq!(world.state.released_by(&command(op), &answer, &queues(&waiting)), waiting);
     }
 }
 

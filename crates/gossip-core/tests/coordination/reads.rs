@@ -3,6 +3,7 @@
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::{MAX_METADATA, MAX_PAGE, MAX_PAGE_BYTES};
 use gossip_core::coordination::*;
+use gossip_core::level::Level;
 
 use crate::kit::*;
 
@@ -118,4 +119,21 @@ fn active_shards_and_live_leases_are_counted_as_of_the_last_entry() {
     assert_eq!(loads(&world), (3, 3));
     world.state.restore(&world.state.snapshot()).unwrap();
     assert_eq!(loads(&world), (3, 3));
+}
+
+#[test]
+fn a_survey_finds_the_longest_stall_among_more_leases_than_one_step_visits() {
+    let names: Vec<String> = (0..2_500).map(|number| format!("{number:04}")).collect();
+    let mut world = World::with_roots(names.iter().map(|name| spec(name, name, &format!("{name}z"))).collect());
+    world.state.set_level(Level::NEWEST);
+
+    // The oldest grant has the last deadline, so it is visited last.
+    world.grant(&names[0], "w");
+    world.now += 7;
+    names[1..].iter().for_each(|name| _ = world.grant(name, "w"));
+    world.ok("r", renew(&names[0], "w", 1, 2 * LEASE));
+
+    let unfinished = Survey::default().step(&world.state).step(&world.state);
+    assert_eq!((unfinished.is_complete(), unfinished.longest_stall), (false, Some(0)));
+    assert_eq!(Survey::of(&world.state).longest_stall, Some(7));
 }

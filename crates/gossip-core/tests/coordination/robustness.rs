@@ -114,7 +114,7 @@ proptest! {
         for (index, (command, stamp)) in (2..).zip(commands) {
             let answer = state.apply(index, Stamp(stamp), &command);
             state.blocked_on(&command, &answer);
-            state.released_by(&command, &answer, &mut [].iter());
+            state.released_by(&command, &answer, &queues(&[]));
             prop_assert_eq!(state.check_invariants(), Ok(()), "{:?}", command);
             if answer.is_err() {
                 let before = state.snapshot();

@@ -27,7 +27,7 @@ fn woken(world: &mut World, op: Op) -> Vec<WaitKey> {
     assert!(answer.is_ok(), "{answer:?}");
     let other = |tenant, run| WaitKey::Shard(tenant_id(tenant), run_id(run), shard_id("b"));
     let waiting = [on_shard("b"), other("t", "q"), other("u", "r"), on_run()];
-    world.state.released_by(&command(op), &answer, &mut waiting.iter())
+    world.state.released_by(&command(op), &answer, &queues(&waiting))
 }
 
 #[test]
@@ -101,5 +101,5 @@ fn a_rejection_wakes_no_waiter() {
     let op = release("s", "w", 0);
     let answer = world.call("r", op.clone());
     assert_eq!(answer, Err(Rejection::LeaseExpired));
-    assert_eq!(world.state.released_by(&command(op), &answer, &mut [on_shard("s")].iter()), []);
+    assert_eq!(world.state.released_by(&command(op), &answer, &queues(&[on_shard("s")])), []);
 }

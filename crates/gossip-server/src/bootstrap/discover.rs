@@ -37,7 +37,7 @@ pub(crate) async fn until_initialized(seeds: Vec<String>, local: Local, core: Ha
 }
 
 /// Also stops this node if it was removed in the meantime, because then no member will contact it.
-async fn members_at(seed: &str, local: &Local, core: &Handle) -> Result<Vec<Member>, String> {
+pub(crate) async fn members_at(seed: &str, local: &Local, core: &Handle) -> Result<Vec<Member>, String> {
     let channel = connect(seed, &local.auth.dialer()).await.map_err(|refused| refused.to_string())?;
     let mut client = ClusterServiceClient::new(channel.clone());
     let response = tokio::time::timeout(REQUEST_TIMEOUT, client.members(v1::MembersRequest {})).await;

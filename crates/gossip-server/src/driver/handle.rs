@@ -8,6 +8,7 @@ use std::time::Duration;
 use gossip_common::memory::Reserved;
 use gossip_core::consensus::{
     Change, ComparedState, Consistency, Decided, DigestInput, Member, Members, NodeId, Refusal, Status, Token,
+    Unhealthy,
 };
 use gossip_core::coordination::answer::View;
 use gossip_core::coordination::{Answer, Command, OpId, Rejection, RunId, State, TenantId, TenantQuery, Totals};
@@ -100,7 +101,7 @@ pub struct Handle {
 #[derive(Clone, Debug)]
 pub(super) struct Published {
     pub(super) applied: watch::Receiver<u64>,
-    pub(super) ready: watch::Receiver<bool>,
+    pub(super) readiness: watch::Receiver<Result<(), Unhealthy>>,
     pub(super) members: watch::Receiver<Members>,
     pub(super) other_leader: watch::Receiver<Option<NodeId>>,
     pub(super) level: watch::Receiver<Level>,
@@ -234,6 +235,11 @@ impl Handle {
         self.send(Event::Quarantine(nodes));
     }
 
+    /// Reports all members that cannot serve clients.
+    pub(crate) fn report_unready(&self, nodes: BTreeSet<NodeId>) {
+        self.send(Event::Unready(nodes));
+    }
+
     /// Reserves memory for a response, even beyond the budget.
     pub(crate) fn answer(&self, bytes: usize) -> Reserved {
         self.budget.answer(Lane::current(), bytes)
@@ -249,13 +255,6 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Status(reply));
         answer.await.ok()
-    }
-
-    /// The longest time since a leased shard's cursor advanced, in milliseconds. Iterates over all leases.
-    pub async fn longest_stall(&self) -> Option<u64> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Event::LongestStall(reply));
-        answer.await.ok().flatten()
     }
 
     /// Calls `read` on this node's state machine. Consensus is blocked meanwhile, so `read` must be quick.
@@ -332,9 +331,14 @@ impl Handle {
         self.published.watchers.subscribe((tenant, run))
     }
 
-    /// Subscribes to the node's readiness.
-    pub fn ready(&self) -> watch::Receiver<bool> {
-        self.published.ready.clone()
+    /// Subscribes to the node's readiness, as far as consensus knows it.
+    pub fn readiness(&self) -> watch::Receiver<Result<(), Unhealthy>> {
+        self.published.readiness.clone()
+    }
+
+    /// Whether the node takes part in commits, and keeps up.
+    pub fn is_ready(&self) -> bool {
+        self.published.readiness.borrow().is_ok()
     }
 
     /// Subscribes to the member list. It is empty on a new node until its first snapshot.
@@ -391,7 +395,7 @@ mod tests {
         let (events, queue) = unbounded_channel();
         let published = Published {
             applied: watch::channel(0).1,
-            ready: watch::channel(false).1,
+            readiness: watch::channel(Ok(())).1,
             other_leader: watch::channel(None).1,
             members: watch::channel(Members::default()).1,
             level: watch::channel(Level::default()).1,

@@ -17,7 +17,6 @@ use gossip_proto::v1::shard_service_server::ShardServiceServer;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use tokio::sync::mpsc::Receiver;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
@@ -26,9 +25,9 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
-use crate::auth::Auth;
 use crate::config::Settings;
 use crate::network::accept;
+use crate::readiness::Readiness;
 use crate::server::{
     Cluster, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, Pools, Quotas, RequestMemory, Runs, ServiceState, Shards,
     Startup, finished,
@@ -127,22 +126,6 @@ async fn set_health(health: &HealthReporter, serves: bool) {
     metrics::gauge!("gossip_ready").set(f64::from(u8::from(serves)));
 }
 
-pub(super) async fn report_health(
-    health: HealthReporter,
-    mut ready: watch::Receiver<bool>,
-    mut draining: watch::Receiver<bool>,
-    auth: Auth,
-) {
-    let mut expired = auth.expired();
-    let mut lacks_keys = auth.lacks_keys();
-    loop {
-        let serves = *ready.borrow_and_update() && !*draining.borrow_and_update() && auth.unready_reason().is_none();
-        set_health(&health, serves).await;
-        tokio::select! {
-            changed = ready.changed() => if changed.is_err() { return },
-            changed = expired.changed() => if changed.is_err() { return },
-            Ok(()) = lacks_keys.changed() => {}
-            changed = draining.changed() => if changed.is_err() { return },
-        }
-    }
+pub(super) async fn report_health(health: HealthReporter, readiness: Readiness) {
+    readiness.follow(|is_ready| set_health(&health, is_ready)).await;
 }

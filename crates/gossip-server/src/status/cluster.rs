@@ -8,20 +8,19 @@ use gossip_common::condition::{self, Warning};
 use gossip_core::consensus::{Member, Status};
 use gossip_core::gossip::keys::{APPLIED, BUILD, ROLE};
 use gossip_core::gossip::membership::Status as Health;
-use tokio::sync::watch;
 
 use crate::auth::Auth;
 use crate::cluster::fence_offset::FenceOffset;
 use crate::driver::{Handle, StatusPage};
 use crate::gossip::GossipView;
+use crate::readiness::Readiness;
 
 /// The parts of a running node that the status page reads.
 pub(crate) struct Node {
     pub(crate) core: Handle,
     pub(crate) gossip: GossipView,
     pub(crate) fence_offset: FenceOffset,
-    /// Set when the node begins to shut down.
-    pub(crate) draining: watch::Receiver<bool>,
+    pub(crate) readiness: Readiness,
     /// Returns the size of the data folder.
     pub(crate) store_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
 }

@@ -125,21 +125,11 @@ impl Site {
         response(code, "text/html; charset=utf-8", body)
     }
 
-    /// Applies the same conditions as the gRPC health check.
-    async fn check_ready(&self) -> Result<(), &'static str> {
+    async fn check_ready(&self) -> Result<(), String> {
         let node = self.node.get().ok_or(STARTING)?;
-        if *node.draining.borrow() {
-            return Err(STOPPING);
-        }
-        if let Some(reason) = self.auth.unready_reason() {
-            return Err(reason);
-        }
-        timeout(READY_TIMEOUT, node.core.inspect(|_| ())).await.map_err(|_| BUSY)?.ok_or(STOPPING)?;
-        if *node.core.ready().borrow() {
-            Ok(())
-        } else {
-            Err("the node has no leader, is catching up, cannot write, or differs from the majority")
-        }
+        node.readiness.check()?;
+        // Consensus cannot report that it is not ready while it is blocked.
+        Ok(timeout(READY_TIMEOUT, node.core.inspect(|_| ())).await.map_err(|_| BUSY)?.ok_or(STOPPING)?)
     }
 
     async fn page(&self, client: &Client, request: &Parts, layout: &Layout<'_>) -> Result<String, HttpError> {

@@ -7,8 +7,8 @@ use gossip_common::job::{FORMAT, Job, Kind, Running, ShardState};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::{
-    Answer, Command, Cursor, Item, LeaseRef, Op, OpId, Range, RunId, ShardId, ShardSpec, Stamp, State, TenantId,
-    WorkerId,
+    Answer, Command, Cursor, Item, LeaseRef, Op, OpId, Range, RunId, ShardId, ShardSpec, Stamp, State, Survey,
+    TenantId, WorkerId,
 };
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
@@ -17,7 +17,7 @@ use super::collector::Batch;
 use super::detail::{MAX_ROWS, RunDetail, Table};
 use super::key_space::{Contents, MAX_CELLS};
 use super::phase::{Phase, STUCK_AFTER};
-use super::pool_totals::{PoolTotals, copy_pools};
+use super::pool_totals::PoolTotals;
 use super::report::{Problem, RunReport};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -280,13 +280,13 @@ fn locks_and_items_are_never_stuck_but_unowned_and_failing_items_are_problems() 
     machine.apply(Op::Lock { name: Item("a <lock>".into()), worker, lease_ms, waited_ms: 0 });
     machine.now = machine.now.after(HOUR_MS);
     assert_eq!(machine.detail().leased.rows[0].item.as_deref(), Some(&b"a <lock>"[..]));
-    assert_eq!((machine.detail().report.problems().count(), machine.state.longest_stall()), (0, None));
+    assert_eq!((machine.detail().report.problems().count(), Survey::of(&machine.state).longest_stall), (0, None));
 }
 
 #[test]
 fn a_pool_in_which_nothing_runs_always_has_a_problem() {
     let state = |machine: &Machine| {
-        let PoolTotals { paused, failing } = PoolTotals::of(&copy_pools(&machine.state), machine.now);
+        let PoolTotals { paused, failing } = PoolTotals::of(&Survey::of(&machine.state).pools, machine.now);
         (machine.detail().report.problems().collect::<Vec<_>>(), paused, failing)
     };
     let mut machine = Machine::new();

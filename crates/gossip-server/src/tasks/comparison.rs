@@ -12,7 +12,7 @@ use gossip_core::consensus::{ComparedState, Member, NodeId};
 use gossip_core::gossip::MemberView;
 use gossip_core::gossip::keys::{APPLIED, BUILD};
 use metrics::{counter, gauge};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::cluster::digests::{MemberDigest, Verdict, hash_state};
 use crate::driver::Handle;
@@ -75,7 +75,10 @@ pub(crate) async fn run(core: Handle, gossip: GossipView, identity_file: Arc<Ide
         quarantined: None,
     };
 
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
+    polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while member_list.has_changed().is_ok() {
+        polls.tick().await;
         let members = member_list.borrow().nodes.clone();
         let views = comparison.gossip.members();
         let was_quarantined = comparison.is_quarantined();
@@ -89,7 +92,6 @@ pub(crate) async fn run(core: Handle, gossip: GossipView, identity_file: Arc<Ide
             Some(state) => comparison.hash(state).await,
             None => comparison.start_if_due(&members, &views, interval),
         }
-        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -106,7 +108,7 @@ impl Comparison {
         };
         let mut nodes = members.iter().filter_map(|member| views.get(&member.id));
         let is_due = self.hashed_at.elapsed() >= interval || nodes.any(has_started);
-        if is_due && members.len() > 1 && *self.core.ready().borrow() && Instant::now() >= self.paused_until {
+        if is_due && members.len() > 1 && self.core.is_ready() && Instant::now() >= self.paused_until {
             self.core.compare();
             self.paused_until = Instant::now() + SHORTEST_PAUSE;
         }

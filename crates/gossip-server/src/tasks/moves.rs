@@ -10,7 +10,7 @@ use crate::transport::{Addresses, Local, node_id_at};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// After this long without a leader, a node suspects that addresses have changed.
+/// After this long without a leader, a node suspects that its advertised address is wrong.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The addresses from the flags that may differ from the ones in the log.
@@ -24,7 +24,7 @@ pub(crate) fn addresses(settings: &Settings, founders: &[Member], moved: bool) -
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps the recorded addresses up to date until the node stops.
-pub(crate) async fn keep(settings: Settings, core: Handle, local: Local, addresses: Addresses) {
+pub(crate) async fn keep(core: Handle, local: Local, addresses: Addresses) {
     let mut ticker = tokio::time::interval(POLL_INTERVAL);
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut last_leader = Instant::now();
@@ -34,17 +34,11 @@ pub(crate) async fn keep(settings: Settings, core: Handle, local: Local, address
         ticker.tick().await;
         let Some(page) = core.status().await else { return };
 
-        let seeds = &settings.cluster.seeds;
-        if page.status.leader.is_some() && (seeds.is_empty() || reaches_leader(&page, &local, &addresses).await) {
+        if page.status.leader.is_some() {
             last_leader = Instant::now();
         }
         let leads = page.status.role == Role::Leader;
         let is_leaderless = last_leader.elapsed() >= LEADERLESS_TIMEOUT;
-
-        if is_leaderless && !seeds.is_empty() {
-            advertise_if_moved(&page, &settings, &local, &addresses).await;
-            find(seeds, &local, &addresses).await;
-        }
 
         // No peer verifies the leader's address. A node without a leader may have advertised a wrong address.
         if (leads || is_leaderless)
@@ -58,18 +52,6 @@ pub(crate) async fn keep(settings: Settings, core: Handle, local: Local, address
         if leads {
             record_next_move(&page, &core, &addresses).await;
         }
-    }
-}
-
-/// Starts to advertise this node's configured address, unless the node responds at its recorded one.
-async fn advertise_if_moved(page: &StatusPage, settings: &Settings, local: &Local, addresses: &Addresses) {
-    let known = page.members.nodes.iter().find(|member| member.id == local.id);
-    let is_there = match known {
-        Some(member) => node_id_at(&member.address, local).await == Ok(local.id),
-        None => false,
-    };
-    if !is_there && addresses.own().is_none() {
-        addresses.declare(&settings.address);
     }
 }
 
@@ -98,31 +80,6 @@ async fn record_next_move(page: &StatusPage, core: &Handle, addresses: &Addresse
                 %failure,
                 "cannot record a node's new address yet"
             )
-        }
-    }
-}
-
-/// A node may hear from a leader whose new address it does not know, and then cannot respond.
-async fn reaches_leader(page: &StatusPage, local: &Local, addresses: &Addresses) -> bool {
-    if page.status.ready || page.status.role == Role::Leader {
-        return true;
-    }
-    match page.members.nodes.iter().find(|member| Some(member.id) == page.status.leader) {
-        Some(leader) => node_id_at(&addresses.of(leader), local).await == Ok(leader.id),
-        // A new node has no member list until its first snapshot.
-        None => true,
-    }
-}
-
-/// Looks for members at the `--join` addresses. Only an address that a member advertises itself is recorded in the log.
-async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
-    for seed in seeds {
-        match node_id_at(seed, local).await {
-            Ok(node) if node != local.id => addresses.hint(node, seed),
-            Ok(_) => {}
-            Err(problem) => {
-                tracing::debug!(%seed, %problem, "--join: no node of this cluster at this address")
-            }
         }
     }
 }

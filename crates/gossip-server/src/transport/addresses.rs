@@ -32,6 +32,8 @@ struct Declared {
     /// Addresses at which the peers happened to respond. Such a name may be stale or belong to a load balancer,
     /// so it is only used while it works, and never recorded.
     hints: BTreeMap<NodeId, Arc<str>>,
+    /// The address that each caller has in its own member list, which may be newer than this node's.
+    callers: BTreeMap<NodeId, String>,
 }
 
 impl Addresses {
@@ -43,6 +45,7 @@ impl Addresses {
             flags: members.iter().map(|member| (member.id, member.address.as_str().into())).collect(),
             nodes: BTreeMap::new(),
             hints: BTreeMap::new(),
+            callers: BTreeMap::new(),
         })))
     }
 
@@ -89,6 +92,15 @@ impl Addresses {
     /// Records that a node responded at an address that it did not advertise.
     pub fn hint(&self, node: NodeId, address: &str) {
         self.lock().hints.insert(node, address.into());
+    }
+
+    pub(super) fn record_caller(&self, node: NodeId, address: &str) {
+        self.lock().callers.insert(node, address.into());
+    }
+
+    /// The addresses that this node's callers have in their own member lists.
+    pub fn of_callers(&self) -> Vec<String> {
+        self.lock().callers.values().cloned().collect()
     }
 
     /// Records that connecting to a node at this address failed.

@@ -45,7 +45,8 @@ pub(super) async fn run(
     while !is_removed(&core, peer.id) {
         let mut slowest = SLOWEST_RETRY;
         let started = Instant::now();
-        let presence = Presence::own(addresses.own().as_deref(), std::mem::take(&mut token));
+        let listed = core.members().borrow().nodes.iter().find(|own| own.id == local.id).map(|own| own.address.clone());
+        let presence = Presence::own(addresses.own().as_deref(), listed, std::mem::take(&mut token));
         let session = Session { local: &local, identity_file: &identity_file, peer: &peer, core: &core };
 
         match session.run(&mut greeter, &presence, &mut queue).await {

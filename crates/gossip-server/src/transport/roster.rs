@@ -131,7 +131,7 @@ impl Roster {
             self.core.report_rejection(driver::PeerRejection::Incompatible(problem));
         }
 
-        let is_unknown = !self.is_known(hello.from) && *self.core.ready().borrow();
+        let is_unknown = !self.is_known(hello.from) && self.core.is_ready();
         let has_other_name = members.nodes.iter().any(|member| member.id == hello.from && member.name != *name);
         let problem = if knows_other_folder {
             format!(

@@ -126,7 +126,7 @@ impl<'a> Session<'a> {
         let standing = v1::PeerStanding {
             receiver_life: identity.peer_folders.get(&self.peer.id).copied().unwrap_or_default(),
             fence_offset: self.local.cluster.get().time,
-            is_ready: *self.core.ready().borrow(),
+            is_ready: self.core.is_ready(),
         };
         v1::PeerHello { standing: Some(standing), ..self.local.hello(self.peer.id) }
     }

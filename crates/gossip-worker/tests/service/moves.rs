@@ -97,3 +97,35 @@ async fn all_addresses_may_change_at_once() {
         know(&cluster, &now).await;
     }
 }
+
+/// The late founder knows none of the others' new addresses. They know its address, or it knows that of a follower.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_late_node_finds_a_cluster_that_has_moved() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    cluster.prepare(1).await;
+
+    for is_called in [true, false] {
+        let before = addresses(&cluster);
+        (0..3).for_each(|node| cluster.nodes[node].kill());
+        let now = free_addresses(3);
+        let folder = cluster.folder.path().to_path_buf();
+        let moved = peers(&[before[0].clone(), now[1].clone(), now[2].clone()]);
+        let seed = if is_called { &now[0] } else { &before[0] };
+        for node in [1, 2] {
+            let flags = ["--peers", &moved, "--join", seed];
+            cluster.nodes[node] = Node::new(&folder, &format!("n{}", node + 1), &now[node], &flags);
+        }
+        let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
+        cluster.client = Client::lazy(now.clone(), options).unwrap();
+        let leader = cluster.client.transfer_leader(Some("n2")).await.unwrap();
+        assert_eq!(leader, "n2");
+
+        let old_peers = peers(&before);
+        let seed = if is_called { &before[1] } else { &now[2] };
+        let flags = ["--peers", &old_peers, "--advertise", &now[0], "--join", seed];
+        cluster.nodes[0] = Node::new(&folder, "n1", &now[0], &flags);
+        cluster.ready().await;
+        know(&cluster, &now).await;
+    }
+}

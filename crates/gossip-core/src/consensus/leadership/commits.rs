@@ -6,7 +6,6 @@
 //! A silent voter may be down, or only cut off from the leader. The leader assumes that it is fast,
 //! and leaves the decision to the followers, which can ping it.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -119,8 +118,8 @@ impl Commits {
         Delay { time: waited.saturating_sub(transfer).max(waited.min(SLOW)), cause: Cause::SlowReplication }
     }
 
-    /// Follows the log. Returns a follower if the leader should hand over to it.
-    pub(super) fn update(&mut self, view: &View, peers: &Peers) -> Option<NodeId> {
+    /// Follows the log. Returns whether the leader should hand over.
+    pub(super) fn update(&mut self, view: &View, peers: &Peers) -> bool {
         self.slow_until.take_if(|until| *until <= view.now);
         let (_, index) = view.log_end;
         let since = view.now;
@@ -134,18 +133,17 @@ impl Commits {
             self.compared = Some(Compared { index, since, here: None, elsewhere: None });
         }
         if view.now < self.deadline() {
-            return None;
+            return false;
         }
         self.compared = None;
         self.lost = Duration::ZERO;
         self.fast_entries = 0;
         if peers.silent(view).next().is_some() {
             self.slow_until = Some(view.now + MAX_LOST);
-            return None;
+            return false;
         }
         self.handovers = self.handovers.saturating_add(1);
-        // While a slow entry is pending, the most up-to-date follower is one of the fast ones.
-        self.acknowledged.iter().max_by_key(|(id, index)| (**index, Reverse(**id))).map(|(id, _)| *id)
+        true
     }
 
     /// Adds an entry to the lost time, or returns it if its share is not known yet.

@@ -14,6 +14,7 @@ pub(super) struct Syncs {
     pending: VecDeque<(Ticket, Time)>,
     longest: Duration,
     longest_ended: Time,
+    last_ended: Time,
 }
 
 impl Syncs {
@@ -24,6 +25,7 @@ impl Syncs {
     pub(super) fn finish(&mut self, durable: Ticket, now: Time) {
         let finished = self.pending.partition_point(|(ticket, _)| *ticket <= durable);
         for (_, started) in self.pending.drain(..finished) {
+            self.last_ended = now;
             if now - started >= self.longest || now - self.longest_ended > MEMORY {
                 self.longest = now - started;
                 self.longest_ended = now;
@@ -33,6 +35,11 @@ impl Syncs {
 
     pub(super) fn is_writing(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    /// For how long a sync has been pending, while none has ended.
+    pub(super) fn stall(&self, now: Time) -> Duration {
+        self.pending.front().map_or(Duration::ZERO, |(_, started)| now - self.last_ended.max(*started))
     }
 
     /// The longest recent sync, including an unfinished one. An idle disk counts as fast.

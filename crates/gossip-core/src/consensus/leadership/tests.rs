@@ -35,6 +35,7 @@ impl Node {
             log_end: (1, 5),
             persisted: 5,
             committed: 5,
+            transferee: None,
             holds_entries: false,
         };
         let mut node = Node { policy: Leadership::new(settings, 1, now), contacts: Contacts::NONE, view };
@@ -143,7 +144,7 @@ fn a_leader_hands_over_if_it_is_clearly_slower_on_average() {
         let mut node = Node::new(Some(1));
         entries.iter().cycle().take(100).find_map(|&(here, elsewhere)| node.commit(here, elsewhere))
     };
-    let handover = Some(Action::HandOver { to: 2, cause: Cause::SlowDisk });
+    let handover = Some(Action::HandOver(Cause::SlowDisk));
     assert_eq!(outcome(&[(100, 2)]), handover);
     assert_eq!(outcome(&[(400, 2), (1, 2), (1, 2)]), handover);
     assert_eq!(outcome(&[(20, 2)]), None);

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::peers::Peers;
-use super::types::{ROUND_TRIPS, Settings, View, doubled};
+use super::syncs::Syncs;
+use super::types::{ROUND_TRIPS, SLOW, Settings, View, doubled, tolerated};
 
 /// The timeout does not grow beyond this.
 const LONGEST: Duration = Duration::from_secs(5);
@@ -12,7 +13,7 @@ const LONGEST: Duration = Duration::from_secs(5);
 pub(super) struct Timer {
     settings: Settings,
     timeout: Duration,
-    /// Whether the election waits for a sync. Starting another would only add more syncs.
+    /// Whether an election or a hand-over waits for a sync. Starting another would only add more syncs.
     is_stopped: bool,
     /// Grows by the configured timeout on each tick. A tick counts when this reaches `timeout`.
     credit: Duration,
@@ -21,13 +22,22 @@ pub(super) struct Timer {
     commit_term: u64,
 }
 
+/// Whether the target of a hand-over is storing its last entries or its vote. Writes are paused meanwhile, so the
+/// leader does not wait for a disk that would make the target a slow leader.
+fn is_successor_writing(view: &View, peers: &Peers, syncs: &Syncs) -> bool {
+    let Some((_, pong)) = peers.pongs().find(|(id, _)| Some(*id) == view.transferee) else { return false };
+    let commit_times = peers.pongs().map(|(id, _)| peers.commit_time(id, syncs.longest(view.now)));
+    let commit_time = view.majority_cost(commit_times).unwrap_or_default();
+    pong.is_writing && pong.sync <= tolerated(commit_time).max(SLOW)
+}
+
 impl Timer {
     pub(super) fn new(settings: Settings) -> Self {
         let timeout = settings.election_timeout;
         Timer { settings, timeout, is_stopped: false, credit: Duration::ZERO, committed: 0, commit_term: 0 }
     }
 
-    pub(super) fn update(&mut self, view: &View, peers: &Peers, is_writing: bool) {
+    pub(super) fn update(&mut self, view: &View, peers: &Peers, syncs: &Syncs) {
         if view.committed > self.committed {
             self.committed = view.committed;
             self.commit_term = view.term;
@@ -41,7 +51,12 @@ impl Timer {
         };
         self.timeout = needed.min(LONGEST).max(self.settings.election_timeout);
         let majority_is_writing = view.majority_cost(peers.pongs().map(|(_, pong)| pong.is_writing)) == Some(true);
-        self.is_stopped = view.leader.is_none() && (is_writing || majority_is_writing);
+        let election_waits = view.leader.is_none() && (syncs.is_writing() || majority_is_writing);
+        self.is_stopped = election_waits || is_successor_writing(view, peers, syncs);
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped
     }
 
     /// The timeout while no majority is measured. It doubles with each term that ended without a commit.

@@ -120,6 +120,8 @@ pub(crate) struct View<'a> {
     pub(crate) log_end: (u64, u64),
     pub(crate) persisted: u64,
     pub(crate) committed: u64,
+    /// The node to which this leader is handing over.
+    pub(crate) transferee: Option<NodeId>,
     /// Whether committed entries wait for a further sync, because one of them changes the members.
     pub(crate) holds_entries: bool,
 }
@@ -222,11 +224,8 @@ impl Observation {
 /// An output of the policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Transfer leadership.
-    HandOver {
-        to: NodeId,
-        cause: Cause,
-    },
+    /// Transfer leadership to the best successor.
+    HandOver(Cause),
     /// Start an election as the target of a transfer does.
     TakeOver(Cause),
     /// Ping the other voters.

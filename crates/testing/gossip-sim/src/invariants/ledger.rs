@@ -289,12 +289,7 @@ impl StateMachine for CheckedStateMachine {
         self.state.has_taken_effect(command)
     }
 
-    fn released_by(
-        &self,
-        command: &Command,
-        answer: &Outcome,
-        waiting: &mut dyn Iterator<Item = &WaitKey>,
-    ) -> Vec<WaitKey> {
+    fn released_by<Q>(&self, command: &Command, answer: &Outcome, waiting: &BTreeMap<WaitKey, Q>) -> Vec<WaitKey> {
         self.state.released_by(command, answer, waiting)
     }
 
