@@ -76,9 +76,9 @@ async fn print_status(client: &Client, global: &Global, out: &mut dyn Write) -> 
     let (nodes, views) = futures::join!(call::statuses(client), call::views(client));
 
     let first = nodes.iter().find(|(_, status)| status.as_ref().is_ok_and(|status| !status.loading));
-    let leader = show::leader(&nodes).map(|(endpoint, _)| endpoint);
+    let informant = show::informant(&nodes).map(|(endpoint, _)| endpoint);
     let view =
-        leader.or(first.map(|(endpoint, _)| endpoint.as_str())).and_then(|endpoint| show::view_at(endpoint, &views));
+        informant.or(first.map(|(endpoint, _)| endpoint.as_str())).and_then(|endpoint| show::view_at(endpoint, &views));
 
     global.print(out, &show::statuses(&nodes, view.as_ref()))?;
     Failure::check_responses(nodes)

@@ -1,13 +1,21 @@
 //! Membership changes and leadership transfers. Each command can be repeated after an interruption.
 
+use std::time::Duration;
+
 use gossip_client::{Client, ClusterView, Consistency, Error, Member, OpId};
+use gossip_common::condition::CONNECTED;
 use gossip_common::replacement;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::args::ClusterCommand;
 use super::outcome::{Failed, mutation, read, under};
 use super::show::{self, Report};
 use crate::invoked::GOSSIPCTL;
+
+/// The nodes report within this time that another one has stopped responding.
+const STOP_DETECTION: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -> Result<Report, Failed> {
     let report = match command {
@@ -74,9 +82,7 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
 
     let address = match view.members.iter().find(|member| member.node == name) {
         Some(member) => {
-            if client.pinned(&member.address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
-                return Err(bad_change(format!("{name} is running and has its data: stop it first")));
-            }
+            await_stop(client, member).await?;
             remove(client, op(member), name).await?;
             member.address.clone()
         }
@@ -98,6 +104,29 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
                 format!("{}. {name} is removed: continue with {GOSSIPCTL} add {name} {address}", error.message);
             Err(Error { message, ..error })
         }
+    }
+}
+
+/// Fails unless the other nodes have lost their connections to this member, which they keep only while it has its data.
+/// They are asked instead of the member, which the operator may be unable to reach.
+async fn await_stop(client: &Client, member: &Member) -> Result<(), Error> {
+    let deadline = Instant::now() + STOP_DETECTION;
+    loop {
+        let view = client.view().await?;
+        let own = view.members.iter().find(|own| own.node_id == view.node_id && own.facts.contains_key(CONNECTED));
+        // The entries of a node without a connection may be old.
+        let is_witness = |other: &&Member| own.is_some_and(|own| show::reaches(own, other));
+        let is_running = view.members.iter().filter(is_witness).any(|witness| show::reaches(witness, member));
+
+        let problem = match own {
+            Some(_) if !is_running => return Ok(()),
+            Some(_) => format!("{} is running and has its data: stop it first", member.node),
+            None => format!("{} cannot tell yet whether {} is running: try again", view.node, member.node),
+        };
+        if Instant::now() >= deadline {
+            return Err(bad_change(problem));
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -14,7 +14,7 @@ mod majority;
 mod members;
 mod runs;
 
-pub(super) use majority::{leader, view_at};
+pub(super) use majority::{informant, reaches, view_at};
 pub(super) use members::views;
 pub(super) use runs::change;
 pub use runs::{progress, run, run_fields, run_json};
@@ -60,7 +60,7 @@ pub fn done(text: String, json: Value) -> Report {
     Report { json, text }
 }
 
-/// `view` is the leader's view of the members, or another node's if no leader responded.
+/// `view` is the informant's view of the members, or another node's if there is none.
 pub(super) fn statuses(
     nodes: &[(String, Result<NodeReport, gossip_client::Error>)],
     view: Option<&ClusterView>,
@@ -115,7 +115,7 @@ pub(super) fn statuses(
         Err(error) => no_response_json(endpoint, error),
     });
     let rows: Vec<_> = nodes.iter().map(row).collect();
-    let majority = majority::majority(nodes, view.filter(|_| leader(nodes).is_some()));
+    let majority = majority::majority(nodes, view.filter(|_| informant(nodes).is_some()));
     let waiting = nodes.iter().filter_map(|(_, status)| status.as_ref().ok()).filter(|status| status.awaits_init);
     let mut warnings: Vec<String> =
         waiting.map(|status| format!("{} {}", status.node, condition::NEEDS_INIT)).collect();

@@ -1,40 +1,47 @@
 //! Says whether the cluster still accepts new work if one more node stops.
 
 use gossip_client::{ClusterView, Error, Health, Member, NodeReport};
-use gossip_common::condition::{CONNECTED, DISK_LOW};
+use gossip_common::condition::{CONNECTED, DISK_LOW, READY};
 use gossip_proto::identity::ClusterIdentity;
 use serde_json::{Value, json};
 
 use super::Report;
 
-/// `view` is the leader's. A voter counts only if it reports that it is ready, so missing information never gives a
-/// "yes". It also needs disk space, because the leader refuses new data unless a majority has enough.
+/// `view` is that of the [`informant`]. A voter counts only if it reports that it is ready, so missing information
+/// never gives a "yes". It also needs disk space, because the leader refuses new data unless a majority has enough.
 ///
 /// Readiness needs only the link to the leader. So the remaining majority must also be connected among itself.
 pub(super) fn majority(nodes: &[(String, Result<NodeReport, Error>)], view: Option<&ClusterView>) -> Report {
     let Some(view) = view else {
         let json = json!({ "voters": Value::Null, "healthy_voters": Value::Null, "may_stop_one": Value::Null });
-        return Report { json, text: "one more node may stop: unknown (no leader responded)".into() };
+        return Report { json, text: "one more node may stop: unknown (no node that responded is ready)".into() };
     };
 
     // A node without data has no id, and counts like one that is down.
     let responses = nodes.iter().filter_map(|(_, status)| status.as_ref().ok());
     let statuses: Vec<&NodeReport> = responses.filter(|status| status.node_id != 0).collect();
-    let cluster = leader(nodes).map(|(_, leader)| leader);
+    let cluster = informant(nodes).map(|(_, status)| status);
     let status_of = |voter: &Member| {
-        statuses.iter().find(|status| {
-            status.node_id == voter.node_id && cluster.is_some_and(|leader| is_same_cluster(leader, status))
-        })
+        statuses
+            .iter()
+            .find(|status| status.node_id == voter.node_id && cluster.is_some_and(|own| is_same_cluster(own, status)))
     };
-    // A node that is stopping may still report that it is ready. The leader's gossip knows that it has left.
+    // A node that is stopping may still report that it is ready. Gossip knows that it has left.
     let is_alive = |voter: &Member| !matches!(voter.health(), Health::Dead | Health::Left);
     let has_space = |voter: &Member| voter.facts.get(DISK_LOW).is_none_or(|is_low| is_low != "true");
 
     let voters: Vec<&Member> = view.members.iter().filter(|member| member.voter).collect();
-    let healthy: Vec<_> =
-        voters.iter().filter(|voter| is_alive(voter) && status_of(voter).is_some_and(|status| status.ready)).collect();
-    let without_status: Vec<_> = voters.iter().filter(|voter| status_of(voter).is_none()).collect();
     let failed_endpoints = nodes.len() - statuses.len();
+    // Gossip speaks for the voters that were not asked. But an endpoint that failed may be any of them, and is newer.
+    let informant = view.members.iter().find(|member| member.node_id == view.node_id);
+    let gossiped_readiness = |voter: &Member| {
+        let is_ready = voter.facts.get(READY).filter(|_| failed_endpoints == 0)? == "true";
+        Some(is_ready && reaches(informant?, voter))
+    };
+    let readiness = |voter: &Member| status_of(voter).map(|status| status.ready).or_else(|| gossiped_readiness(voter));
+
+    let healthy: Vec<_> = voters.iter().filter(|voter| is_alive(voter) && readiness(voter) == Some(true)).collect();
+    let without_status: Vec<_> = voters.iter().filter(|voter| readiness(voter).is_none()).collect();
     let not_asked = without_status.len().saturating_sub(failed_endpoints);
 
     let confirmed: Vec<&Member> = healthy.iter().map(|voter| **voter).filter(|voter| has_space(voter)).collect();
@@ -76,7 +83,7 @@ pub(super) fn is_same_cluster(one: &NodeReport, other: &NodeReport) -> bool {
 }
 
 /// A node that has not reported its connections yet reaches no other.
-fn reaches(from: &Member, to: &Member) -> bool {
+pub(crate) fn reaches(from: &Member, to: &Member) -> bool {
     let id = to.node_id.to_string();
     from.node_id == to.node_id || from.facts.get(CONNECTED).is_some_and(|ids| ids.split(',').any(|other| other == id))
 }
@@ -111,10 +118,12 @@ pub(crate) fn view_at(endpoint: &str, views: &[(String, Result<ClusterView, Erro
     Some(view)
 }
 
-/// The endpoint and status of the leader with the highest term.
-pub(crate) fn leader(nodes: &[(String, Result<NodeReport, Error>)]) -> Option<(&str, &NodeReport)> {
+/// The endpoint and status of the node whose view is used: the newest leader, or else a follower that is ready.
+pub(crate) fn informant(nodes: &[(String, Result<NodeReport, Error>)]) -> Option<(&str, &NodeReport)> {
     let responses = nodes.iter().filter_map(|(endpoint, status)| Some((&endpoint[..], status.as_ref().ok()?)));
-    responses.filter(|(_, status)| status.role() == gossip_client::Role::Leader).max_by_key(|(_, status)| status.term)
+    let leads = |status: &NodeReport| status.role() == gossip_client::Role::Leader;
+    let informed = responses.filter(|(_, status)| leads(status) || status.ready);
+    informed.max_by_key(|(_, status)| (status.term, leads(status)))
 }
 
 #[cfg(test)]
@@ -126,21 +135,24 @@ mod tests {
     use super::*;
 
     /// One letter for each node, of which the first leads: ready, not ready, down, absent from the endpoints, a
-    /// learner, dead according to gossip, a second endpoint of the leader, or foreign (of another cluster). A capital
+    /// learner, dead according to gossip, a second endpoint of the leader, or foreign (of another cluster). The
+    /// absent nodes `y` and `x` gossip that they are ready, and that they are not. A capital
     /// letter means that the node is also low on disk space.
     fn verdict(letters: &str) -> Value {
         verdict_without_links(letters, &[])
     }
 
     fn verdict_without_links(letters: &str, missing: &[(u64, u64)]) -> Value {
-        let mut view = ClusterView::default();
+        let mut view =
+            ClusterView { node_id: letters.find('r').map_or(1, |at| at as u64 + 1), ..ClusterView::default() };
         let mut nodes = Vec::new();
         for (node_id, letter) in (1..).zip(letters.chars()) {
             let reached = (1..=9).filter(|to| !missing.contains(&(node_id, *to)));
             let connected = reached.map(|to| to.to_string()).collect::<Vec<_>>().join(",");
-            let facts =
+            let mut facts =
                 HashMap::from([(DISK_LOW.into(), letter.is_uppercase().to_string()), (CONNECTED.into(), connected)]);
             let letter = letter.to_ascii_lowercase();
+            facts.extend("xy".contains(letter).then(|| (READY.into(), (letter == 'y').to_string())));
             let health = if letter == 'g' { Health::Dead } else { Health::Alive };
             view.members.push(Member {
                 node_id,
@@ -161,7 +173,7 @@ mod tests {
             } else {
                 Ok(status.into())
             };
-            nodes.extend((letter != 'a').then(|| (node_id.to_string(), status)));
+            nodes.extend((!"axy".contains(letter)).then(|| (node_id.to_string(), status)));
         }
         majority(&nodes, Some(&view)).json["may_stop_one"].clone()
     }
@@ -178,6 +190,15 @@ mod tests {
             assert_eq!(verdict(letters), Value::Null, "{letters}");
         }
         assert_eq!(majority(&[], None).json["may_stop_one"], Value::Null);
+    }
+
+    #[test]
+    fn one_endpoint_is_enough() {
+        for (letters, expected) in [("ryy", true), ("yry", true), ("ryx", false), ("ryd", false)] {
+            assert_eq!(verdict(letters), json!(expected), "{letters}");
+        }
+        assert_eq!(verdict("rrryd"), Value::Null);
+        assert_eq!(verdict_without_links("ryy", &[(1, 3)]), json!(false), "the entries of a dead node remain");
     }
 
     #[test]

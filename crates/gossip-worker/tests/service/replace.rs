@@ -41,7 +41,7 @@ async fn a_pod_without_its_volume_comes_back_with_the_same_flags() {
     let mut cluster = pods().await;
     cluster.prepare(3).await;
     let endpoints = cluster.client.endpoints().to_vec();
-    let runs = gossipctl(&endpoints, &["replace", "n3"]);
+    let runs = gossipctl(&endpoints[..1], &["replace", "n3"]);
     assert_eq!(runs.status.code(), Some(1), "{runs:?}");
     assert!(String::from_utf8(runs.stderr).unwrap().contains("n3 is running and has its data"));
 
