@@ -10,6 +10,7 @@ mod failover;
 mod floor;
 mod gossip;
 mod gossip_table;
+mod growth;
 mod http;
 mod job;
 mod leases;
@@ -60,7 +61,7 @@ struct Options {
     /// The duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0, value_parser = parse_seconds)]
     seconds: f64,
-    /// Repetitions of each throughput, steady, outage and restart measurement
+    /// Repetitions of each throughput, steady, outage, growth and restart measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
     /// Systems to compare with, in the throughput, steady, fail-over and outage benchmarks
@@ -157,6 +158,8 @@ enum Benchmark {
     Pools,
     /// Performance with a large state, compared with a state of 10,000 shards
     Size,
+    /// The cost of each call at a usual size of the state, and at ten times that size
+    Growth,
     /// The status page of a run with --shards shards
     StatusPage,
     /// Restart time with a large state
@@ -268,6 +271,9 @@ async fn measure_services(options: &Options) -> Result<ExitCode> {
 
     if wanted(Benchmark::Size) {
         scale::print(options.shards as usize).await?;
+    }
+    if wanted(Benchmark::Growth) {
+        growth::print(options.rounds).await?;
     }
     if wanted(Benchmark::StatusPage) {
         status_page::print(options.shards as usize, time).await?;

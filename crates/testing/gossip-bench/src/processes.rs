@@ -4,10 +4,12 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 
 /// A child process that is killed when this is dropped.
@@ -97,10 +99,10 @@ impl Server {
         Ok(process(self.child.id())?.io()?.write_bytes)
     }
 
-    /// The user and system CPU time so far, in seconds.
+    /// The user and system CPU time so far, in seconds. The process's clock is finer than the 10 ms of `/proc`.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        let stat = process(self.child.id())?.stat()?;
-        Ok((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
+        let clock = clock_getcpuclockid(Pid::from_raw(self.child.id().try_into()?))?;
+        Ok(Duration::from(clock.now()?).as_secs_f64())
     }
 }
 
