@@ -144,7 +144,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The node cannot reload its {{ $labels.source }}, so a revocation may not be in effect.
+          summary: The node cannot reload all of its {{ $labels.source }}, so a change may not be in effect.
       - alert: GossipCertificateExpiring
         expr: gossip_certificate_expires_seconds < 14 * 86400
         labels: { severity: warning }

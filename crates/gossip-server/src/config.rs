@@ -6,7 +6,7 @@ pub mod tuning;
 mod unused;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use crate::auth::{Auth, AuthArgs};
 pub use crate::config::subcommands::{Command, Restore};
 use crate::config::tuning::Tuning;
 pub use crate::config::unused::UnusedVariables;
-use crate::network::address::listen_address;
 pub use crate::network::address::{check_address, check_node_name, same_address};
+use crate::network::address::{items, listen_address, reachable};
 
 const EXAMPLES: &str = "Examples:
   # A single node with a temporary data folder, for experiments
@@ -96,7 +96,7 @@ pub struct NodeArgs {
     /// Serve Prometheus metrics here, at /metrics
     #[arg(long, env = "GOSSIP_METRICS_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub metrics_listen: Option<SocketAddr>,
-    /// Serve the status page, /metrics, /ready and /live here. Without TLS, every caller sees all tenants
+    /// Serve the status page, /metrics, /ready and /live here
     #[arg(long, env = "GOSSIP_HTTP_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub http_listen: Option<SocketAddr>,
     /// How logs are written
@@ -241,11 +241,6 @@ fn check_folder(data: &Path) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Splits a comma-separated list.
-fn items(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
-}
-
 /// Parses a list of `NAME=HOST:PORT`.
 fn named_addresses(field: &str, text: &str) -> Result<BTreeMap<String, String>, Invalid> {
     let mut pairs = BTreeMap::<String, String>::new();
@@ -280,16 +275,6 @@ pub fn founders(id: &str, peers: &str) -> Result<(Members, Member), Invalid> {
     let own = nodes.iter().find(|member| member.name == id).cloned();
     let own = own.ok_or_else(|| Invalid::new("--id", format!("{id} is not among --peers")))?;
     Ok((Members { next_id: nodes.len() as u64 + 1, nodes }, own))
-}
-
-/// The address at which a local process reaches `listen`.
-pub(crate) fn reachable(listen: SocketAddr) -> SocketAddr {
-    let ip = match listen.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
-    SocketAddr::new(ip, listen.port())
 }
 
 impl NodeArgs {
@@ -363,7 +348,8 @@ impl NodeArgs {
         let planted = planted(self.mutant.as_deref(), self.unsafe_testing)?;
         #[cfg(not(feature = "mutants"))]
         let planted = Planted::NONE;
-        let auth = self.auth.clone().build(&id, planted)?;
+        let auth = self.auth.clone().build(&id, &address, planted)?;
+        self.check_listeners(&auth)?;
 
         let tuning = self.tuning.unwrap_or_default();
         let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::system::memory_limit::detect);
@@ -399,6 +385,17 @@ impl NodeArgs {
             detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),
             planted,
         })
+    }
+
+    fn check_listeners(&self, auth: &Auth) -> Result<(), Invalid> {
+        let listeners =
+            [("--listen", self.listen), ("--http-listen", self.http_listen), ("--metrics-listen", self.metrics_listen)];
+        for (flag, address) in listeners {
+            if let Some(address) = address {
+                auth.check_listener(flag, address)?;
+            }
+        }
+        Ok(())
     }
 
     fn check_testing_flags(&self) -> Result<(), Invalid> {

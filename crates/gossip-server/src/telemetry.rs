@@ -1,8 +1,6 @@
 //! Logs and metrics.
 
-use std::error::Error;
 use std::io::IsTerminal;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_common::logs;
@@ -50,19 +48,15 @@ pub fn start_logs(filter: &str, format: LogFormat) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Starts recording metrics if any listener serves them, and starts `--metrics-listen`. Must be called inside the
-/// runtime.
+/// Starts recording metrics if any listener serves them. Must be called inside the runtime.
 ///
 /// # Errors
-/// The address of `--metrics-listen` cannot be used.
-pub fn start_metrics(settings: &Settings) -> Result<Option<PrometheusHandle>, Invalid> {
-    let handle = match (settings.metrics_listen, &settings.http) {
-        (None, None) => return Ok(None),
-        (Some(listen), _) => {
-            export(listen).map_err(|e| Invalid::new("--metrics-listen", format!("cannot listen on {listen}: {e}")))?
-        }
-        (None, Some(_)) => record().map_err(|e| Invalid::new("--http-listen", e.to_string()))?,
-    };
+/// The process already has a recorder.
+pub fn start_metrics(settings: &Settings) -> Result<Option<PrometheusHandle>, BuildError> {
+    if settings.metrics_listen.is_none() && settings.http.is_none() {
+        return Ok(None);
+    }
+    let handle = record()?;
     describe();
     // A node that waits for its data reports nothing else.
     metrics::gauge!("gossip_ready").set(0.0);
@@ -70,19 +64,7 @@ pub fn start_metrics(settings: &Settings) -> Result<Option<PrometheusHandle>, In
     Ok(Some(handle))
 }
 
-/// Installs the recorder with the exporter's own listener.
-#[expect(clippy::disallowed_methods, reason = "simulated nodes have no HTTP listener")]
-fn export(listen: SocketAddr) -> Result<PrometheusHandle, Box<dyn Error>> {
-    // The exporter detects a port in use only after startup.
-    std::net::TcpListener::bind(listen)?;
-    let (recorder, exporter) = builder()?.with_http_listener(listen).build()?;
-    let handle = recorder.handle();
-    metrics::set_global_recorder(recorder).map_err(BuildError::from)?;
-    tokio::spawn(exporter);
-    Ok(handle)
-}
-
-/// Installs the recorder without a listener.
+/// Installs the recorder.
 fn record() -> Result<PrometheusHandle, BuildError> {
     let handle = builder()?.install_recorder()?;
     let upkeep = handle.clone();
@@ -185,10 +167,7 @@ fn describe_gauges() {
             "gossip_caller_certificate_expires_seconds",
             "Time until the first certificate of a connected or recent caller expires. At most a year.",
         ),
-        (
-            "gossip_reload_failed",
-            "1 while this source cannot be reloaded or fetched, and its previous version is in use.",
-        ),
+        ("gossip_reload_failed", "1 while this source has an error, or cannot be fetched."),
         ("gossip_op_log_entries", "Responses stored so that retried requests are idempotent."),
         ("gossip_disk_free_bytes", "The free space on the data folder's file system."),
         ("gossip_disk_needed_bytes", "With less free space than this, the node is low on disk space."),

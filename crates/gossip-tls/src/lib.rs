@@ -7,6 +7,7 @@
 mod config;
 mod credentials;
 mod dial;
+pub mod host;
 pub mod pem;
 mod stream;
 #[cfg_attr(feature = "unstable-simulation", path = "simulated_tcp.rs")]

@@ -6,11 +6,18 @@
 /// # Errors
 /// The file has another encoding.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let (_, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = decode_lossy(bytes);
     if is_malformed || text.contains('\0') {
         return Err("the file is not UTF-8 text: save it as UTF-8".into());
     }
-    Ok(text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n"))
+    Ok(text)
+}
+
+/// Like [`decode`], but replaces invalid bytes, so that the other lines of the file can still be used.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
+    text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n")
 }
 
 #[cfg(test)]

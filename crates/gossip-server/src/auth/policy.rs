@@ -10,7 +10,7 @@ use gossip_core::coordination::Invalid;
 use gossip_tls::MAX_TOKEN_BYTES;
 use sha2::{Digest, Sha256};
 
-use super::grants::Grants;
+use super::grants::GrantsFile;
 use super::issuer::{Issuer, Undecided, read_file};
 use super::jwks::KeySet;
 use super::tokens::{self, TokenError, VerifiedToken};
@@ -27,7 +27,7 @@ pub(super) struct Policy(Option<Arc<Inner>>);
 
 struct Inner {
     keys: Option<Keys>,
-    grants: WatchedFile<Grants>,
+    grants: GrantsFile,
     audience: String,
     expected_issuer: Option<String>,
     /// Verified tokens, keyed by SHA-256 because tokens can be large.
@@ -42,7 +42,7 @@ impl fmt::Debug for Inner {
 
 /// The source of the token keys.
 pub(super) enum Keys {
-    File(WatchedFile<KeySet>),
+    File(KeyFile),
     Issuer(Box<Issuer>),
 }
 
@@ -59,7 +59,7 @@ impl Keys {
         if let Some(flag) = ca.map(|_| "--token-keys-ca").or(bearer.map(|_| "--token-keys-bearer")) {
             return Err(Invalid::new(flag, "requires a URL in --token-keys"));
         }
-        source.map(|path| WatchedFile::open("--token-keys", path, KeySet::parse).map(Keys::File)).transpose()
+        source.map(|path| KeyFile::open(path).map(Keys::File)).transpose()
     }
 
     fn get(&self) -> Arc<KeySet> {
@@ -91,6 +91,10 @@ impl Policy {
         if audience.is_some() && keys.is_none() {
             return Err(Invalid::new("--token-audience", "requires --token-keys"));
         }
+        if expected_issuer.is_none() && matches!(keys, Some(Keys::Issuer(_))) {
+            let problem = "is missing: set it to the `iss` of your tokens, because issuers may share the keys at a URL";
+            return Err(Invalid::new("--token-issuer", problem));
+        }
         let Some(grants) = grants else {
             return match keys {
                 None => Ok(Policy::default()),
@@ -98,7 +102,7 @@ impl Policy {
             };
         };
         Ok(Policy(Some(Arc::new(Inner {
-            grants: WatchedFile::open("--grants", grants, Grants::parse)?,
+            grants: GrantsFile::open(grants)?,
             keys,
             audience: audience.unwrap_or_else(|| DEFAULT_AUDIENCE.into()),
             expected_issuer,
@@ -118,22 +122,13 @@ impl Policy {
         }
     }
 
-    /// Some providers sign the tokens of all their customers with the same keys.
-    pub(super) fn warn_if_any_issuer_is_accepted(&self) {
-        if self.issuer().is_some() && self.0.as_ref().is_some_and(|inner| inner.expected_issuer.is_none()) {
-            tracing::warn!(
-                "tokens of every issuer that shares the keys in --token-keys are accepted: set --token-issuer"
-            );
-        }
-    }
-
-    /// Rereads the grants, if there are any. Returns whether they changed. After an error, the previous grants remain
-    /// in effect.
-    pub(super) fn reload_grants(&self) -> Option<Result<bool, Invalid>> {
+    /// Rereads the grants, if there are any. Returns whether they changed, and the file's first mistake.
+    pub(super) fn reload_grants(&self) -> Option<(bool, Option<Invalid>)> {
         Some(self.0.as_ref()?.grants.reload())
     }
 
-    /// Like [`Policy::reload_grants`], for the token keys. With an issuer, it blocks until a fetch is due.
+    /// Rereads the token keys, if there are any, and returns whether they changed. After an error, the previous keys
+    /// remain in effect. With an issuer, it blocks until a fetch is due.
     pub(super) fn reload_keys(&self) -> Option<Result<bool, Invalid>> {
         Some(match self.keys()? {
             Keys::File(file) => file.reload(),
@@ -153,7 +148,7 @@ impl Policy {
 
     /// The roles that the grants file assigns to a subject.
     pub(super) fn granted(&self, subject: &str) -> Vec<Role> {
-        self.0.as_ref().map(|inner| inner.grants.get().of(subject).to_vec()).unwrap_or_default()
+        self.0.as_ref().map(|inner| inner.grants.roles_of(subject)).unwrap_or_default()
     }
 
     /// Verifies a token's signature and claims. Returns `None` if this node does not accept tokens.
@@ -201,42 +196,39 @@ impl Policy {
     }
 }
 
-/// The last valid contents of a text file.
-pub(super) struct WatchedFile<T> {
-    flag: &'static str,
+/// The last valid contents of a file in `--token-keys`.
+pub(super) struct KeyFile {
     path: PathBuf,
-    parse: fn(&str) -> Result<T, String>,
-    current: Mutex<(String, Arc<T>)>,
+    current: Mutex<(String, Arc<KeySet>)>,
 }
 
-impl<T> WatchedFile<T> {
-    fn open(flag: &'static str, path: PathBuf, parse: fn(&str) -> Result<T, String>) -> Result<Self, Invalid> {
-        let text = read(flag, &path)?;
-        let value = parse(&text).map_err(|problem| invalid(flag, &path, problem))?;
-        Ok(WatchedFile { flag, path, parse, current: Mutex::new((text, Arc::new(value))) })
+impl KeyFile {
+    fn open(path: PathBuf) -> Result<Self, Invalid> {
+        let current = Mutex::new(read_keys(&path)?);
+        Ok(KeyFile { path, current })
     }
 
-    fn get(&self) -> Arc<T> {
+    fn get(&self) -> Arc<KeySet> {
         Arc::clone(&lock(&self.current).1)
     }
 
     fn reload(&self) -> Result<bool, Invalid> {
-        let text = read(self.flag, &self.path)?;
-        if lock(&self.current).0 == text {
-            return Ok(false);
+        let (text, keys) = read_keys(&self.path)?;
+        let mut current = lock(&self.current);
+        let has_changed = current.0 != text;
+        if has_changed {
+            *current = (text, keys);
         }
-        let value = (self.parse)(&text).map_err(|problem| invalid(self.flag, &self.path, problem))?;
-        *lock(&self.current) = (text, Arc::new(value));
-        Ok(true)
+        Ok(has_changed)
     }
 }
 
-fn read(flag: &str, path: &Path) -> Result<String, Invalid> {
-    read_file(flag, path, gossip_tls::text::decode)
-}
-
-fn invalid(flag: &str, path: &Path, problem: impl fmt::Display) -> Invalid {
-    Invalid::new(flag, format!("{}: {problem}", path.display()))
+fn read_keys(path: &Path) -> Result<(String, Arc<KeySet>), Invalid> {
+    read_file("--token-keys", path, |bytes| {
+        let text = gossip_tls::text::decode(bytes)?;
+        let keys = KeySet::parse(&text)?;
+        Ok((text, Arc::new(keys)))
+    })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

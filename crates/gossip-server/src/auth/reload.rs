@@ -21,6 +21,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the same reload error is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
+const KEEPS_PREVIOUS: &str = "the previous version stays in use";
+
 /// Converts a TLS file problem into an error that includes its `--tls-*` flag.
 pub(super) fn flag_error(problem: Problem) -> Invalid {
     Invalid::new(format!("--tls-{}", problem.field), problem.text)
@@ -35,20 +37,21 @@ pub(super) fn start(credentials: &Credentials, policy: &Policy) -> std::io::Resu
         Some((reload.changed, reload.problem.map(flag_error)))
     };
     let certificates = credentials.clone();
-    watch_source("certificates", reload, move || {
+    watch_source("certificates", KEEPS_PREVIOUS, reload, move || {
         certificates.config().ignored.iter().cloned().map(flag_error).collect()
     })?;
     let keys = policy.clone();
     let ignored = policy.clone();
-    watch_source("token-keys", move || keys.reload_keys().map(split), move || ignored.ignored_keys())?;
+    watch_source("token-keys", KEEPS_PREVIOUS, move || keys.reload_keys().map(split), move || ignored.ignored_keys())?;
     let grants = policy.clone();
-    watch_source("grants", move || grants.reload_grants().map(split), Vec::new)
+    watch_source("grants", "only the valid lines are in use", move || grants.reload_grants(), Vec::new)
 }
 
 /// `reload` returns whether something changed and any error, or `None` if the source is not configured.
-/// `ignored` lists the source's unused entries.
+/// `after_error` tells the operator what an error means. `ignored` lists the source's unused entries.
 fn watch_source(
     source: &'static str,
+    after_error: &'static str,
     reload: impl Fn() -> Option<(bool, Option<Invalid>)> + Send + 'static,
     ignored: impl Fn() -> Vec<Invalid> + Send + 'static,
 ) -> std::io::Result<()> {
@@ -65,7 +68,7 @@ fn watch_source(
 
             match error {
                 Some(Invalid { field, problem }) if throttle.is_new(source, &problem) || changed => {
-                    tracing::warn!(problem, "{field}: reload failed; the previous version stays in use");
+                    tracing::warn!(problem, "{field}: reload failed; {after_error}");
                 }
                 Some(_) => {}
                 None if changed => {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use gossip_common::DEFAULT_ENDPOINT;
 
-use crate::config::{HttpListen, LogFormat, NodeArgs, reachable};
+use crate::config::{HttpListen, LogFormat, NodeArgs};
+use crate::network::address::{is_loopback, reachable};
 use crate::node::{self, Exit};
 use crate::telemetry;
 
@@ -15,7 +16,14 @@ use crate::telemetry;
 ///
 /// # Errors
 /// The node could not start, or failed.
-pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>) -> Result<(), Exit> {
+pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>, insecure: bool) -> Result<(), Exit> {
+    for (flag, address) in [("--listen", listen), ("--http-listen", http_listen)] {
+        if !insecure && !is_loopback(address) {
+            let remedy = "use a loopback address, or pass --insecure to give every caller full access";
+            return Err(Exit::Config(format!("{flag}: other machines can reach {address}: {remedy}")));
+        }
+    }
+
     // The cluster id depends on the port, so port 0 must be resolved before the node starts. The socket stays open
     // until the status page has its own port.
     let (reservation, listen) = bind(listen).map_err(|e| cannot_listen("--listen", listen, &e))?;
@@ -36,9 +44,11 @@ pub fn run(listen: SocketAddr, http_listen: SocketAddr, data: Option<&Path>) -> 
     let data = format!("{}{lifetime}", folder.display());
 
     // Bypass clap, because the environment may contain settings for a real node.
-    let flags = NodeArgs::alone("dev", listen, folder);
+    let mut flags = NodeArgs::alone("dev", listen, folder);
+    flags.auth.insecure = insecure;
     let mut settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
     settings.is_dev = true;
+    settings.auth.restrict_to_owner();
     settings.http = Some(HttpListen::Socket(Arc::new(http_socket)));
     telemetry::start_logs("warn", LogFormat::Text).map_err(|e| Exit::Config(e.to_string()))?;
 

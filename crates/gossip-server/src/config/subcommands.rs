@@ -22,6 +22,9 @@ pub enum Command {
         /// Keep the data in this folder, instead of a temporary one
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
+        /// Give every caller full access, and allow addresses beyond loopback [default: only this user and root]
+        #[arg(long, env = "GOSSIP_INSECURE")]
+        insecure: bool,
     },
     /// Write a backup from a stopped node's data folder
     Export {

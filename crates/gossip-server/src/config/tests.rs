@@ -31,6 +31,18 @@ fn founders_are_numbered_by_name_in_any_order() {
 }
 
 #[test]
+fn only_a_listener_beyond_loopback_needs_insecure() {
+    let line = |flags: &str| format!("w --id n1 --data d --peers n1=a:1 {flags}");
+    for address in ["127.0.0.1:1", "127.8.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+        settings(&line(&format!("--listen {address}"))).unwrap();
+    }
+    for address in ["0.0.0.0:1", "[::]:1", "10.0.0.1:1", "[::ffff:10.0.0.1]:1"] {
+        assert!(settings(&line(&format!("--listen {address}"))).unwrap_err().contains("--insecure"));
+        settings(&line(&format!("--listen {address} --insecure"))).unwrap();
+    }
+}
+
+#[test]
 fn each_error_names_its_flag() {
     for (line, start) in [
         ("w", "--id, --listen, --data: are missing"),

@@ -51,6 +51,37 @@ pub(crate) fn listen_address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
+/// Whether only this machine can connect to a listener on this address.
+pub(crate) fn is_loopback(listen: SocketAddr) -> bool {
+    listen.ip().to_canonical().is_loopback()
+}
+
+/// The address at which a local process reaches `listen`.
+pub(crate) fn reachable(listen: SocketAddr) -> SocketAddr {
+    let ip = match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    SocketAddr::new(ip, listen.port())
+}
+
+/// Splits a comma-separated list.
+pub(crate) fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// Parses a comma-separated list of host names.
+///
+/// # Errors
+/// `field` is invalid.
+pub(crate) fn host_names(field: &str, text: &str) -> Result<Vec<String>, Invalid> {
+    match items(text).find(|name| !is_name(name)) {
+        Some(name) => Err(Invalid::new(field, format!("{name:?} must be a host name, without a port or a wildcard"))),
+        None => Ok(items(text).map(str::to_owned).collect()),
+    }
+}
+
 fn problem(address: &str) -> Option<String> {
     if let Some(right) = bare_ipv6(address) {
         return Some(format!("{address:?} must be HOST:PORT, and an IPv6 address goes in brackets: {right}"));

@@ -1,13 +1,11 @@
 //! Maps requests to responses: the Host check, authorization, routing and the security headers.
 
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use gossip_core::coordination::{Invalid, RunId, TenantId};
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::http::uri::Authority;
 use hyper::{Method, Response, StatusCode};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::timeout;
@@ -27,6 +25,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";
 const BUSY: &str = "the node is too busy to respond";
+const FOREIGN_HOST: &str = "this host name is not the node's: use an IP address, or add the name to --http-hosts";
 
 /// The state that the request handlers share.
 #[derive(Debug)]
@@ -38,13 +37,19 @@ pub(super) struct Site {
     pub(super) node: Arc<OnceLock<Node>>,
     pub(super) reports: Reports,
     pub(super) metrics: PrometheusHandle,
-    /// Whether the listener is bound to a loopback address.
-    pub(super) is_loopback: bool,
+}
+
+/// The flag whose address a listener has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listener {
+    Http,
+    Metrics,
 }
 
 /// The other end of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
+    pub(super) listener: Listener,
     pub(super) caller: Caller,
     pub(super) is_plaintext: bool,
 }
@@ -101,14 +106,17 @@ impl Site {
             _ => {}
         }
 
-        // A web site can point its own DNS name at 127.0.0.1, and then read this page through a visitor's browser.
-        if self.is_loopback && client.is_plaintext && !has_local_host(request) {
-            return text(StatusCode::FORBIDDEN, "the Host header must be localhost or a loopback address");
+        if client.is_plaintext && self.auth.is_foreign_host(request) {
+            return text(StatusCode::FORBIDDEN, FOREIGN_HOST);
         }
 
+        // The metrics port needs no credentials, so it serves nothing else.
+        if client.listener == Listener::Metrics {
+            return self.render_metrics();
+        }
         if path == "/metrics" {
             return match client.caller.authorize_http(&request.headers, HttpTarget::Metrics) {
-                Ok(_) => response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", self.metrics.render()),
+                Ok(_) => self.render_metrics(),
                 Err(denial) => {
                     let HttpError(code, message) = denial.into();
                     text(code, &message)
@@ -123,6 +131,10 @@ impl Site {
             Err(HttpError(code, message)) => (code, html::error(&layout, code, &message)),
         };
         response(code, "text/html; charset=utf-8", body)
+    }
+
+    fn render_metrics(&self) -> Response<String> {
+        response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", self.metrics.render())
     }
 
     async fn check_ready(&self) -> Result<(), String> {
@@ -168,17 +180,6 @@ impl Site {
         let node = self.node.get().ok_or_else(|| HttpError::unavailable(STARTING))?;
         ClusterView::read(node, &self.name, &self.auth).await.ok_or_else(|| HttpError::unavailable(STOPPING))
     }
-}
-
-/// Whether every host name in the request is a loopback name. Browsers always send one.
-fn has_local_host(request: &Parts) -> bool {
-    let is_local = |authority: &Authority| {
-        let host = authority.host().trim_matches(['[', ']']);
-        host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
-    };
-    let mut headers = request.headers.get_all(header::HOST).iter();
-    request.uri.authority().is_none_or(is_local)
-        && headers.all(|value| Authority::try_from(value.as_bytes()).is_ok_and(|authority| is_local(&authority)))
 }
 
 fn text(code: StatusCode, line: &str) -> Response<String> {

@@ -3,6 +3,7 @@
 mod garbage;
 mod port;
 mod signals;
+mod socket_owner;
 pub(crate) mod thread;
 
 use std::hash::{BuildHasher, RandomState};
@@ -15,6 +16,7 @@ pub(crate) use garbage::discard;
 use gossip_storage::DataDir;
 pub(crate) use port::Port;
 pub(crate) use signals::Signals;
+pub(crate) use socket_owner::is_from_own_user_or_root;
 pub(crate) use tokio::net::TcpListener;
 use tonic::Status;
 

@@ -67,6 +67,11 @@ pub(crate) fn register(_: std::net::TcpListener) -> io::Result<TcpListener> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// A simulated machine has one user.
+pub(crate) fn is_from_own_user_or_root(_: &TcpStream) -> impl Future<Output = bool> {
+    std::future::ready(true)
+}
+
 pub(crate) fn raise_file_limit() -> usize {
     machine().file_limit()
 }

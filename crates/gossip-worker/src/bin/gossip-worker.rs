@@ -29,7 +29,9 @@ fn main() -> ExitCode {
 
     std::panic::set_hook(Box::new(|panic| exit_on_panic(panic)));
     let outcome = match cli.command {
-        Some(Command::Dev { listen, http_listen, data }) => dev::run(listen, http_listen, data.as_deref()),
+        Some(Command::Dev { listen, http_listen, data, insecure }) => {
+            dev::run(listen, http_listen, data.as_deref(), insecure)
+        }
         Some(Command::Export { data, file, strict }) => export::export(&data, &file, strict),
         Some(Command::Restore(args)) => restore::restore(args),
         None => start(cli.node),

@@ -99,7 +99,7 @@ impl Setup {
         let grants = file("grants", &format!("{CRAWLER} worker/default"));
         let metrics = free_addresses(1).remove(0);
         let source = ["--token-keys", url, "--token-keys-ca", &ca, "--token-keys-bearer", &bearer];
-        let flags = [&source[..], &["--grants", &grants]].concat();
+        let flags = [&source[..], &["--token-issuer", "ours", "--grants", &grants]].concat();
         let own = |name: &str| {
             let metrics = (name == "n1").then(|| format!("--metrics-listen={metrics}"));
             certs.flags(name).into_iter().chain(metrics).collect()
@@ -226,23 +226,25 @@ async fn a_node_starts_without_its_issuer_and_rereads_the_ca_and_the_bearer_toke
 }
 
 #[tokio::test]
-async fn only_the_expected_issuer_is_accepted_and_its_absence_causes_a_warning() {
+async fn only_the_expected_issuer_is_accepted() {
     let issuer = Issuer::new("1");
     let server = KeyServer::start(ok(&keys(&[&issuer])));
-    let mut setup = Setup::new(&server.url, &server.certificate).await;
-    setup.cluster.nodes[0].restart_with(&["--token-issuer=ours".into()]);
+    let setup = Setup::new(&server.url, &server.certificate).await;
     setup.cluster.ready().await;
-    let naming = |name: &str| {
-        let token = issuer.sign(json!({ "iss": name, "sub": CRAWLER, "aud": "gossip", "exp": u32::MAX }));
-        fs::write(setup.certs.file(name), token).unwrap();
-        client(&setup.cluster, &setup.certs, name)
+    let naming = |name: Option<&str>| {
+        let mut claims = json!({ "sub": CRAWLER, "aud": "gossip", "exp": u32::MAX });
+        if let Some(name) = name {
+            claims["iss"] = name.into();
+        }
+        let file = name.unwrap_or("none");
+        fs::write(setup.certs.file(file), issuer.sign(claims)).unwrap();
+        client(&setup.cluster, &setup.certs, file)
     };
-    read(&naming("ours")).await.unwrap();
-    for (caller, problem) in [(naming("theirs"), "but must be \"ours\""), (setup.client(&issuer, "none"), "\"iss\"")] {
+    read(&naming(Some("ours"))).await.unwrap();
+    for (caller, problem) in [(naming(Some("theirs")), "but must be \"ours\""), (naming(None), "\"iss\"")] {
         let error = setup.error(&caller).await;
         assert!(error.reason == "UNAUTHENTICATED" && error.message.contains(problem), "{error}");
     }
-    assert_eq!(setup.cluster.nodes[0].log().matches("set --token-issuer").count(), 1);
 }
 
 #[tokio::test]

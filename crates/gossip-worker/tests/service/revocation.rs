@@ -138,10 +138,26 @@ async fn each_call_of_an_open_pipeline_is_authorized_again() {
 async fn a_removed_key_ends_streams_although_the_grants_file_is_broken() {
     let setup = Setup::new().await;
     setup.write_token(3600);
-    setup.write("grants", "svc operator/");
+    setup.write("grants", &format!("svc operator/\n{CRAWLER} worker/default"));
+    setup.until_reload_failed("grants", 1).await;
     let revoke = || setup.write("keys", &keys(&[&Issuer::new("2")]));
     assert!(watch_ends_after(&setup.token_client(), revoke).await.contains("does not know"));
+}
+
+#[tokio::test]
+async fn a_mistake_in_the_grants_cancels_no_revocation() {
+    let setup = Setup::new().await;
+    setup.certs.custom("spiffe", SPIFFE_ID, -60..3600, Vec::new());
+    setup.write_token(3600);
+    let grants = setup.certs.file("grants");
+
+    // A typo, and a comment in Latin-1.
+    let edited = [&b"# M\xfcller\nindexer wroker/search\n"[..], SPIFFE_ID.as_bytes(), b" worker/default"].concat();
+    watch_ends_after(&setup.token_client(), || fs::write(&grants, edited).unwrap()).await;
     setup.until_reload_failed("grants", 1).await;
+
+    let by_certificate = setup.certificate_client(&setup.certs, "spiffe");
+    watch_ends_after(&by_certificate, || fs::remove_file(&grants).unwrap()).await;
 }
 
 #[tokio::test]

@@ -37,6 +37,19 @@ fn invalid_flags_are_rejected() {
     refused(&["--listen", "::1:7001"], 2, "an IPv6 address goes in brackets: [::1]:7001");
     let founder = ["--id", "n1", "--listen", "[::1]:7001", "--data", data, "--peers", "n1=::1:7001"];
     refused(&founder, 2, "--peers: \"::1:7001\" must be HOST:PORT, and an IPv6 address goes in brackets: [::1]:7001");
+
+    let lone = ["--id", "n1", "--data", data, "--peers", "n1=127.0.0.1:1"];
+    for (flags, says) in [
+        (&["--listen=0.0.0.0:1"][..], "--listen: other machines can reach 0.0.0.0:1: give the node certificates"),
+        (&["--listen=127.0.0.1:1", "--http-listen=[::]:2"], "--http-listen: other machines can reach"),
+        (&["--listen=127.0.0.1:1", "--metrics-listen=192.0.2.1:2"], "--metrics-listen: other machines can reach"),
+        (&["--listen=127.0.0.1:1", "--http-hosts=a,b:80"], "--http-hosts: \"b:80\" must be a host name"),
+    ] {
+        refused(&[&lone[..], flags].concat(), 2, says);
+    }
+    for flag in ["--listen", "--http-listen"] {
+        refused(&["dev", "--data", data, flag, "0.0.0.0:0"], 2, "pass --insecure");
+    }
     assert!(!fs::exists(data).unwrap(), "a refused start made the data folder");
 }
 

@@ -4,9 +4,13 @@ mod access;
 mod http;
 mod jobs;
 
+use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};
-use std::process::Stdio;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use base64::Engine;
@@ -184,18 +188,28 @@ async fn invalid_requests_get_clear_errors() {
 }
 
 #[tokio::test]
-async fn a_plaintext_loopback_listener_rejects_foreign_host_names() {
-    let (_cluster, pages) = start(1, &[]).await;
+async fn plaintext_listeners_reject_foreign_host_names() {
+    let folder = tempfile::tempdir().unwrap();
+    let [address, page, metrics] = free_addresses(3).try_into().unwrap();
+    let listeners = ["--http-listen", &page, "--metrics-listen", &metrics];
+    let names = ["--peers", "n1=own.invalid:1", "--http-hosts", "a.example, status.example"];
+    let _node = Node::new(folder.path(), "n1", &address, &[listeners, names].concat());
+    until("the listeners", async || [&page, &metrics].iter().all(|port| TcpStream::connect(port).is_ok())).await;
+
     let status =
-        |path, host| Connection::plain(&pages[0]).send("GET", path, &[&format!("Host: {host}")]).unwrap().status;
-    for host in ["localhost", "LOCALHOST:8000", "127.0.0.1:1", "[::1]:7080"] {
-        assert_eq!(status("/", host), 200, "{host}");
+        |port, path, host| Connection::plain(port).send("GET", path, &[&format!("Host: {host}")]).unwrap().status;
+    for port in [&page, &metrics] {
+        for host in
+            ["LOCALHOST:8000", "127.0.0.1:1", "[::1]:7080", "192.0.2.1", "n1", "own.invalid", "Status.example.:80"]
+        {
+            assert_eq!(status(port, "/metrics", host), 200, "{host}");
+        }
+        for host in ["example.org", "localhost.example.org", "127.0.0.1.example.org:80", "x.a.example", "a b", ""] {
+            let statuses = ["/", "/run/default/r", "/metrics", "/live"].map(|path| status(port, path, host));
+            assert_eq!(statuses, [403, 403, 403, 200], "{host}");
+        }
+        assert_eq!(status(port, "http://example.org/", "localhost"), 403);
     }
-    for host in ["example.org", "localhost.example.org", "127.0.0.1.example.org:80", "192.0.2.1", "a b", ""] {
-        let statuses = ["/", "/run/default/r", "/metrics", "/live"].map(|path| status(path, host));
-        assert_eq!(statuses, [403, 403, 403, 200], "{host}");
-    }
-    assert_eq!(status("http://example.org/", "localhost"), 403);
 }
 
 #[tokio::test]
@@ -245,4 +259,51 @@ fn a_taken_port_stops_a_node_but_not_dev() {
     kill(Pid::from_raw(i32::try_from(dev.id()).unwrap()), Signal::SIGTERM).unwrap();
     assert!(dev.wait().unwrap().success());
     assert_eq!(response.expect("dev prints another address").unwrap().status, 200);
+}
+
+#[test]
+fn dev_serves_other_users_only_with_insecure() {
+    if fs::metadata("/proc/self").unwrap().uid() != 0 {
+        eprintln!("skipped: only root can act as other users");
+        return;
+    }
+    const OWNER: u32 = 65_533;
+    const OTHER: u32 = 65_532;
+    // Those users may not be able to reach the build's folder.
+    let folder = tempfile::tempdir().unwrap();
+    fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
+    for name in ["gossip-worker", "gossipctl"] {
+        fs::copy(gossip_programs::command(name).get_program(), folder.path().join(name)).unwrap();
+    }
+    let run_as = |user: u32, program: &Path| {
+        let mut command = Command::new(program);
+        command.env_clear().current_dir(&folder).uid(user).gid(user);
+        command
+    };
+
+    for (flags, serves_others) in [(&[][..], false), (&["--insecure"], true)] {
+        let [address, page] = free_addresses(2).try_into().unwrap();
+        let mut command = run_as(OWNER, &folder.path().join("gossip-worker"));
+        command.args(["dev", "--listen", &address, "--http-listen", &page]).args(flags);
+        let mut dev = command.stdout(Stdio::piped()).spawn().unwrap();
+        BufReader::new(dev.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+
+        let request =
+            format!("exec 3<>/dev/tcp/{}; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3", page.replace(':', "/"));
+        let results = [OWNER, 0, OTHER].map(|user| {
+            let list = ["--endpoints", &address, "--timeout", "60s", "run", "list"];
+            let call = run_as(user, &folder.path().join("gossipctl")).args(list).output().unwrap();
+            let page = run_as(user, Path::new("/bin/bash")).args(["-c", &request]).output().unwrap();
+            (user, call, String::from_utf8(page.stdout).unwrap())
+        });
+        kill(Pid::from_raw(i32::try_from(dev.id()).unwrap()), Signal::SIGTERM).unwrap();
+        dev.wait().unwrap();
+
+        for (user, call, page) in results {
+            let is_served = user != OTHER || serves_others;
+            assert_eq!(call.status.success(), is_served, "{user}: {call:?}");
+            assert_eq!(String::from_utf8_lossy(&call.stderr).contains("--insecure"), !is_served, "{user}: {call:?}");
+            assert!(page.starts_with(if is_served { "HTTP/1.0 200" } else { "HTTP/1.0 401" }), "{user}: {page}");
+        }
+    }
 }

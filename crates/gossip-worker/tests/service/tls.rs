@@ -14,9 +14,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::certs::Certs;
-use crate::kit::{
-    Cluster, Node, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, scrape, until,
-};
+use crate::kit::{Cluster, RUN, STABLE_LEADER, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, scrape, until};
 use crate::membership::Load;
 
 /// A client of the same nodes with other certificates.
@@ -271,20 +269,6 @@ async fn conflicting_flags_are_rejected() {
         let ended = run_to_end(&[&usual[..], &flags].concat());
         let said = String::from_utf8(ended.stderr).unwrap();
         assert!(said.contains(words) && ended.status.code() == Some(2), "{flags:?}: {said}");
-    }
-}
-
-#[tokio::test]
-async fn plaintext_listener_warns_without_insecure() {
-    let folder = tempfile::tempdir().unwrap();
-    for (name, flags, warns) in [("n1", &[][..], true), ("n2", &["--insecure"], false)] {
-        let address = free_addresses(1).remove(0);
-        let peers = format!("{name}={address}");
-        let listen = address.replace("127.0.0.1", "0.0.0.0");
-        let node = Node::new(folder.path(), name, &listen, &[&["--peers", &peers][..], flags].concat());
-        let client = Client::lazy(vec![address], Options::default()).unwrap();
-        until("a node", async || client.status().await.is_ok()).await;
-        assert_eq!(node.log().contains("--insecure"), warns, "{}", node.log());
     }
 }
 

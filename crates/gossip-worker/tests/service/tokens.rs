@@ -36,7 +36,7 @@ impl Issuer {
     /// A token whose validity is given in seconds from now.
     pub(crate) fn token(&self, subject: &str, audience: &str, from: i64, until: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
-        self.sign(json!({ "sub": subject, "aud": [audience], "nbf": now + from, "exp": now + until }))
+        self.sign(json!({ "iss": "ours", "sub": subject, "aud": [audience], "nbf": now + from, "exp": now + until }))
     }
 
     pub(crate) fn sign(&self, claims: Value) -> String {
@@ -106,10 +106,10 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
     until("the new role", async || worker.cancel_run(OpId::random(), RUN, "").await.is_ok()).await;
     let names_subject = |line: &str| line.contains("cancel-run") && line.contains(CRAWLER);
     until("the audit event", async || cluster.nodes.iter().any(|node| node.log().lines().any(names_subject))).await;
-    fs::write(certs.file("grants"), "half a li").unwrap();
+    fs::write(certs.file("grants"), format!("{CRAWLER} operator/default\nhalf a li")).unwrap();
     let warns = "--grants: reload failed";
     until("a warning", async || cluster.nodes.iter().all(|node| node.log().contains(warns))).await;
-    worker.get_run(RUN, Consistency::Stale).await.expect("the old grants stay");
+    worker.get_run(RUN, Consistency::Stale).await.expect("the valid line applies");
 
     let nodes = cluster.client.endpoints().to_vec();
     let asked = ["run", "get", RUN, "--tls-ca", &file("ca.crt"), "--token-file", &file("good")];
@@ -139,6 +139,7 @@ async fn invalid_token_files_are_rejected() {
         (&tls, vec!["--token-keys", &good, "--grants", &king], "line 1: \"king/b\" must be"),
         (&tls, vec!["--token-keys", "http://127.0.0.1:1/jwks"], "must start with https://"),
         (&tls, vec!["--token-keys", "https://ann:secret@127.0.0.1:1/"], "must not contain credentials"),
+        (&tls, vec!["--token-keys", url, "--grants", &grants], "--token-issuer: is missing"),
         (&tls, vec!["--token-keys", "https://"], "the URL is invalid"),
         (&tls, vec!["--token-keys", url, "--token-keys-ca", &bad], "contains no certificate"),
         (&tls, vec!["--token-keys", url, "--token-keys-bearer", &grants], "must contain one token"),

@@ -1,7 +1,9 @@
 //! Tests of the `gossip-verify` program: rejected arguments, exit codes and stored files.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use gossip_check::history::Value;
 
@@ -65,6 +67,30 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         assert!(stderr(&output).contains(word), "{arguments:?}: {}", stderr(&output));
         assert!(is_empty(store.path()), "{arguments:?} left files behind");
     }
+}
+
+#[test]
+fn serve_refuses_foreign_host_names() {
+    let store = tempfile::tempdir().expect("a folder");
+    std::fs::write(store.path().join("report.txt"), "").expect("a file");
+    let mut command = gossip_programs::command("gossip-verify");
+    command.args(["serve", "--listen", "127.0.0.1:0"]).env("GOSSIP_STORE", store.path());
+    let mut server = command.stdout(Stdio::piped()).spawn().expect("gossip-verify runs");
+    let mut greeting = String::new();
+    BufReader::new(server.stdout.take().expect("a pipe")).read_line(&mut greeting).expect("a line");
+    let (_, url) = greeting.split_once("http://").expect("an address");
+
+    let status = |(path, host): (&str, &str)| {
+        let mut connection = TcpStream::connect(url.trim_end_matches(['/', '\n'])).ok()?;
+        write!(connection, "GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n").ok()?;
+        let line = BufReader::new(connection).lines().next()?.ok()?;
+        line.split(' ').nth(1)?.parse::<u16>().ok()
+    };
+    let statuses =
+        [("/report.txt", "localhost:8080"), ("/report.txt", "example.org"), ("/", "example.org")].map(status);
+    server.kill().expect("the server runs");
+    server.wait().expect("the server ends");
+    assert_eq!(statuses, [200, 403, 403].map(Some));
 }
 
 /// Writes a stub of a node that answers `--version`, and otherwise runs the script.

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use axum::Router;
-use axum::extract::{Path as UrlPath, State};
+use axum::extract::{Path as UrlPath, Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use clap::Args;
@@ -55,12 +56,20 @@ pub(super) async fn serve(args: &ServeArgs) -> Result<u8> {
     stdout::line(format_args!("serving {} at http://{}/", store.display(), listener.local_addr()?));
     let mut stop = stop_signal()?;
     let router = Router::new().route("/", get(index)).route("/{*path}", get(file)).with_state(store);
+    let router = router.layer(from_fn(refuse_foreign_host));
     let stopped = async move {
         // Also ends when the sender is dropped.
         let _ = stop.wait_for(|stop| *stop).await;
     };
     axum::serve(listener, router).with_graceful_shutdown(stopped).await.context("serving")?;
     Ok(0)
+}
+
+async fn refuse_foreign_host(request: Request, next: Next) -> Response {
+    if gossip_tls::host::is_foreign(request.uri(), request.headers(), &[]) {
+        return (StatusCode::FORBIDDEN, "use localhost or an IP address instead of this host name\n").into_response();
+    }
+    next.run(request).await
 }
 
 async fn index(State(store): State<PathBuf>) -> Html<String> {

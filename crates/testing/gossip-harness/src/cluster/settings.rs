@@ -27,7 +27,17 @@ const APPLIED: [&str; 8] = [
 const OWNED: [(&str, &[&str]); 6] = [
     (
         "the run has its own nodes, addresses and folders",
-        &["--id", "--listen", "--peers", "--join", "--advertise", "--data", "--metrics-listen", "--http-listen"],
+        &[
+            "--id",
+            "--listen",
+            "--peers",
+            "--join",
+            "--advertise",
+            "--data",
+            "--metrics-listen",
+            "--http-listen",
+            "--http-hosts",
+        ],
     ),
     (
         "the run creates its own credentials, with --tls",
