@@ -1,6 +1,6 @@
 (ns gossip-rs.certs
   "TLS certificates for one run, created with `gossipctl certs`. A test's :certs
-  is their folder. Without it, these functions return nil."
+  is their folder. Without it, the run uses no TLS."
   (:require
    [clojure.java.io :as io]
    [clojure.java.shell :as shell]
@@ -8,21 +8,30 @@
    [gossip-rs.programs :as programs])
   (:import
    (io.grpc.netty.shaded.io.grpc.netty GrpcSslContexts NettySslContextChannelCredentials)
-   (java.io File)))
+   (java.io File)
+   (java.nio.file Files)
+   (java.nio.file.attribute FileAttribute)))
+
+(defn- run-certs!
+  [bin folder arguments]
+  (let [{:keys [exit err]} (apply shell/sh
+                                  (programs/beside bin "gossipctl")
+                                  "certs"
+                                  (concat arguments ["--dir" (str folder)]))]
+    (when-not (zero? exit)
+      (throw (ex-info (str "creating certificates: " (str/trim err)) {})))))
 
 (defn create!
-  "Creates a CA, and certificates for the nodes and an operator. Returns the
-  folder's path."
-  [{:keys [bin nodes]} ^File folder]
-  (.mkdirs folder)
-  (doseq [arguments [["init"] (cons "node" nodes) ["client" "operator"]]]
-    (let [{:keys [exit err]} (apply shell/sh
-                                    (programs/beside bin "gossipctl")
-                                    "certs"
-                                    (concat arguments ["--dir" (str folder)]))]
-      (when-not (zero? exit)
-        (throw (ex-info (str "creating certificates: " (str/trim err)) {})))))
-  (.getCanonicalPath folder))
+  "Creates a CA, and certificates for the nodes and an operator. Returns the path of
+  a private folder that lasts until the JVM ends. It is not in the store, which is
+  served and shared."
+  [{:keys [bin nodes]}]
+  (let [folder (.toFile (Files/createTempDirectory "gossip-certs" (make-array FileAttribute 0)))]
+    (.deleteOnExit folder)
+    (doseq [arguments [["init"] (cons "node" nodes) ["client" "operator"]]]
+      (run-certs! bin folder arguments))
+    (run! File/.deleteOnExit (.listFiles folder))
+    (.getCanonicalPath folder)))
 
 (defn files
   "The files that a node and its workers need, as {local-path remote-name}."
@@ -36,10 +45,11 @@
                  #(str certs "/" %))))
 
 (defn server-flags
-  "The paths are relative to the folder of `files`."
+  "The paths are relative to the folder of `files`. Only containers lack certificates."
   [{:keys [certs]}]
-  (when certs
-    ["--tls-ca" "ca.crt" "--tls-cert" "node.crt" "--tls-key" "node.key"]))
+  (if certs
+    ["--tls-ca" "ca.crt" "--tls-cert" "node.crt" "--tls-key" "node.key"]
+    ["--insecure"]))
 
 (defn client-environment
   "The paths are relative to the folder of `files`."

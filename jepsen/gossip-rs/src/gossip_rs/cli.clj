@@ -72,7 +72,7 @@
     (spit (store/path! test "schedule.edn") schedule)
     (store/update-symlinks! test)
     (cond-> (assoc-in test [:remote :on-loss] (partial lost-connections/record! test))
-      (:tls test) (assoc :certs (certs/create! test (store/path! test "certs"))))))
+      (:tls test) (assoc :certs (certs/create! test)))))
 
 (defn- run-quietly!
   "Omits Jepsen's printouts of the test map and of all results, which take hundreds

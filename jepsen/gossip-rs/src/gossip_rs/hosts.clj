@@ -78,6 +78,14 @@
     (catch UnknownHostException _
       nil)))
 
+(defn- host-key-options
+  "A container gets a new key whenever it is created. For any other host, the user's
+  configuration decides."
+  [name strict?]
+  (cond
+    strict?          ["-o" "StrictHostKeyChecking=yes"]
+    (container name) ["-o" "StrictHostKeyChecking=no" "-o" "UserKnownHostsFile=/dev/null"]))
+
 (defn login
   "The :user, and the :arguments of `ssh`, whose own default user is the local one."
   [{:keys [username ssh-private-key strict-host-key-checking]} name]
@@ -91,9 +99,7 @@
      :arguments (concat ["-l" user]
                         (when key-file
                           ["-i" key-file "-o" "IdentitiesOnly=yes"])
-                        (if strict-host-key-checking
-                          ["-o" "StrictHostKeyChecking=yes"]
-                          ["-o" "StrictHostKeyChecking=no" "-o" "UserKnownHostsFile=/dev/null"])
+                        (host-key-options name strict-host-key-checking)
                         (destination name))}))
 
 (defn connect-error

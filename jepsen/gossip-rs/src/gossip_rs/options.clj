@@ -109,7 +109,7 @@
                "must be debug, trace, or a list of MODULE=debug and MODULE=trace"]]
    [nil "--shared FOLDER" "A folder that all nodes share, for scans, locks and pools"
     :default "/shared"]
-   [nil "--tls" "Use TLS, with certificates created for this run"]
+   [nil "--tls" "Use TLS in the containers too. Other machines always use it"]
    [nil "--leave-db-running" "Leave the nodes running at the end"
     :default false]
    [nil "--username USER" "The SSH user [the one in ~/.ssh/config, or root]"]
@@ -118,7 +118,7 @@
    [nil "--ssh-private-key FILE"
     "The SSH key [the containers' key, or SSH's default]"
     :validate readable-file]
-   [nil "--strict-host-key-checking" "Refuse nodes whose host key is unknown"
+   [nil "--strict-host-key-checking" "Refuse unknown host keys, whatever ~/.ssh/config says"
     :default false]
    [nil "--logging-json" "Write Jepsen's log as JSON"
     :default false]])
@@ -185,7 +185,7 @@
 
     "serve"
     [["-b" "--host ADDRESS" "The address to listen on"
-      :default "0.0.0.0"]
+      :default "127.0.0.1"]
      ["-p" "--port NUMBER" "The port to listen on"
       :default 8080
       :parse-fn parse-long

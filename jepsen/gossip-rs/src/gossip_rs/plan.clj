@@ -55,6 +55,12 @@
                :ssh-names names
                :addresses (zipmap ids addresses)))))
 
+(defn- with-tls
+  "Strangers may be able to reach any machine other than the suite's containers."
+  [{:keys [ssh-names], :as options}]
+  (cond-> options
+    (not-every? hosts/container ssh-names) (assoc :tls true)))
+
 (defn- await-nodes!
   "A run never continues with fewer nodes than were asked for. Only containers
   may still be starting."
@@ -91,7 +97,7 @@
   (when (str/includes? bin "/target/debug/")
     (println "This build is not optimized. For heavier runs than the default, use `make build`."))
   (doseq [[user name] (cond-> (select-keys workload-programs workloads)
-                        tls (assoc "--tls" "gossipctl"))
+                        tls (assoc "TLS" "gossipctl"))
           :when       (not (programs/executable? (programs/beside bin name)))]
     (usage-error! user " needs " name " beside " bin ". Run `make build`")))
 
@@ -174,10 +180,10 @@
 (defn prepare
   "Validates the options, adds the :plans, and waits for the nodes."
   [command options]
-  (require-programs! options (workloads options))
   (require-checkable-length! options)
-  (let [options (-> options
-                    with-nodes
+  (let [options (with-tls (with-nodes options))
+        _       (require-programs! options (workloads options))
+        options (-> options
                     with-jepsen-options
                     (assoc :default-bin programs/worker
                            :command (reproduction/invocation (System/getenv))))

@@ -65,10 +65,25 @@
   (let [compact (update test :start-time #(.format compact-format %))]
     (apply url (if (.exists (store/path compact)) compact test) names)))
 
+(def ^:private own-host
+  "An IP address or localhost, with any port."
+  #"(?i)(localhost\.?|\d+(\.\d+){3}|\[[\da-f:.]+\])(:\d*)?")
+
+(defn- refuse-foreign-host
+  "A web site can point its own DNS name at this machine, and then read the store through
+  a visitor's browser. The Rust programs have the same rule in `gossip_tls::host`."
+  [app request]
+  (if (re-matches own-host (get-in request [:headers "host"] "localhost"))
+    (app request)
+    {:status  403
+     :headers {"Content-Type" "text/plain"}
+     :body    "use localhost or an IP address instead of this host name\n"}))
+
 (defn serve!
   "Runs Jepsen's web server until the JVM ends."
   [{:keys [host port]}]
   (let [run (get-in (cli/serve-cmd) ["serve" :run])]
-    (with-redefs [web/parse-time parse-time
+    (with-redefs [web/app        (partial refuse-foreign-host web/app)
+                  web/parse-time parse-time
                   web/url        (partial link-to-existing-folder web/url)]
       (run {:options {:ip host, :port port}}))))

@@ -24,10 +24,11 @@
    [jepsen.store.format :as store.format]))
 
 (defn- prepare
-  "The options of a command line, or its usage error. n1 to n5 exist."
+  "The options of a command line, or its usage error. n1 to n5 exist, as containers."
   [line & {:keys [without-ssh]}]
   (with-redefs [hosts/await-ssh (fn [nodes _] (filter (set without-ssh) nodes))
-                hosts/address   #(when (re-matches #"n\d" %) "127.0.0.1")]
+                hosts/address   #(when (re-matches #"n\d" %) "127.0.0.1")
+                hosts/container #(when (re-matches #"n[1-5]" %) "127.0.0.1")]
     (let [[command & arguments] (str/split line #" ")]
       (try
         (plan/prepare command (options/parse command arguments))
@@ -39,6 +40,11 @@
     (is (= [["n1" "n2" "n3" "n4" "n5"] 10 60 200.0] [nodes concurrency time-limit rate]))
     (is (= [["lease-exclusivity" "pause-random-node"]]
            (map (juxt :workload :nemesis) plans)))))
+
+(deftest strangers-reach-neither-the-nodes-nor-the-results
+  (is (not (:tls (prepare "test"))))
+  (is (:tls (prepare "test --nodes n1,n2,n9")))
+  (is (= "127.0.0.1" (:host (options/parse "serve" [])))))
 
 (deftest nodes-and-seeds-can-be-given-in-several-ways
   (is (= [["n1" "n2" "n3"] 6]

@@ -32,6 +32,7 @@
                             "SetEnv PATH=DIR:/usr/bin:/bin HOME=DIR"]
                            settings))
     (write! "client" ["IdentityFile DIR/key" "UserKnownHostsFile /dev/null" "RequestTTY force"
+                      "Host !unknown *" "StrictHostKeyChecking no"
                       "Host alias" "HostName 127.0.0.9" "User admin"
                       "Host silent" "ProxyCommand sh -c 'echo >>DIR/logins; cat >/dev/null; :'"
                       "Host *"
@@ -320,6 +321,11 @@
       (with-redefs [remote/timeouts {:connect 100}]
         (is (remote/connection-error?
               (is (thrown-with-msg? Exception #"@silent: timed out" (c/session "silent")))))))))
+
+(deftest the-users-configuration-decides-about-a-host-key
+  (with-server {}
+    (fn [_]
+      (is (thrown-with-msg? Exception #"@unknown: its host key is unknown" (c/session "unknown"))))))
 
 (deftest a-failed-command-is-described-in-one-line
   (is (= "n1: no such file (exit 2)"

@@ -42,6 +42,13 @@
 
 ;; Logging in
 
+(defn- explain
+  "What `ssh` has printed, in one line. Its warning about a changed key fills a screen."
+  [problem]
+  (if (re-find #"Host key verification failed" problem)
+    "its host key is unknown or has changed. Connect once with ssh to check it"
+    (error/abbreviate problem)))
+
 (defn- log-in
   "Returns a connection. The exception has :refused? if another attempt is useless."
   [{:keys [node user arguments password]} timeout-ms]
@@ -58,7 +65,7 @@
                               (when-not (.isAlive process) @errors))]
     (when problem
       (.destroy process)
-      (throw (failure (str "no SSH connection to " user "@" node ": " (error/abbreviate problem))
+      (throw (failure (str "no SSH connection to " user "@" node ": " (explain problem))
                       {:refused? (some? (re-find #"(?i)denied|host key" problem))})))
     {:process process, :socket socket, :sessions (atom 0)}))
 
