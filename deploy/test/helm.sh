@@ -96,7 +96,7 @@ check_values() {
     for values in replicas=3 replicas=1,backup.enabled=false replicas=5,antiAffinity=preferred,storage.className=fast \
         tls.secretName=node,tls.clientSecretName=operator,example.enabled=true tls.secretName=node,backup.enabled=false \
         maintenance=true,backup.claimName=mine,backup.reader=true zoneSpread=required,rollout.enabled=false \
-        tls.secretName=node,tokens.fromCluster=true tls.secretName=node,tokens.url=https://127.0.0.1/jwks; do
+        insecure=true tokens.fromCluster=true,tokens.issuer=ours tls.secretName=node,tokens.url=https://127.0.0.1/jwks,tokens.issuer=ours; do
         helm template other "$chart" --set "$values" | kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f - >/dev/null
     done
     expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
@@ -118,19 +118,21 @@ check_values() {
     reject GOSSIP_TLS_KEY --set tls.secretName=node,tls.clientSecretName=operator,env.GOSSIP_TLS_KEY=key
     reject GOSSIP_GRANTS "${tokens[@]}" --set tls.secretName=node,env.GOSSIP_GRANTS=grants
 
-    reject tls/secretName "${tokens[@]}"
-    reject secretName "${tokens[@]}" --set tls.secretName=null
+    reject insecure "${tokens[@]}" --set insecure=true
+    reject insecure --set insecure=true,tls.secretName=node,tls.clientSecretName=operator
     reject tls/secretName --set tls.clientSecretName=operator
     reject tls/clientSecretName --set tls.secretName=node
     reject tls/clientSecretName --set tls.secretName=node,backup.enabled=false,example.enabled=true
     reject tokens/keys --set 'tokens.grants.crawler={worker/search}'
     reject tokens/audience "${tokens[@]}" --set tls.secretName=node,tokens.audience=
-    reject tls/secretName --set tokens.fromCluster=true
+    for values in tokens.fromCluster=true tokens.url=https://127.0.0.1/jwks; do
+        expect 1 'tokens.issuer is missing' helm template other "$chart" --set "$values"
+    done
     reject oneOf "${tokens[@]}" --set tls.secretName=node,tokens.fromCluster=true
     reject tokens/url --set tls.secretName=node,tokens.url=http://127.0.0.1/jwks
     reject tokens/ca --set tls.secretName=node,tokens.url=https://127.0.0.1/jwks,tokens.ca=ca.crt
     reject tokens/url --set tls.secretName=node,tokens.fromCluster=true --set-file "tokens.ca=$scratch/values/apiserver.crt"
-    expect 0 GOSSIP_TOKEN_KEYS_CA helm template other "$chart" --set tls.secretName=node,tokens.url=https://127.0.0.1/jwks \
+    expect 0 GOSSIP_TOKEN_KEYS_CA helm template other "$chart" --set tokens.url=https://127.0.0.1/jwks,tokens.issuer=ours \
         --set-file "tokens.ca=$scratch/values/apiserver.crt"
 
     for keys in keys.json ' ' null '[]' '{}' '{"keys": []}' '{"keys": "text"}' '{"keys": [{"kty": "RSA"'; do
@@ -197,7 +199,7 @@ check_backup_and_restore() {
 
 # One node without TLS: the other branch of each template.
 check_plain() {
-    helm install plain "$chart" --no-hooks --set "replicas=1,image.tag=$version,env.GOSSIP_SHARDS_PER_TENANT=2000000" >/dev/null
+    helm install plain "$chart" --no-hooks --set "insecure=true,replicas=1,image.tag=$version,env.GOSSIP_SHARDS_PER_TENANT=2000000" >/dev/null
     start_node plain-0
     eventually probe plain-0 livenessProbe
     expect 22 503 probe plain-0 readinessProbe

@@ -9,6 +9,7 @@ The node with ordinal N listens on 127.0.77.(N + 1). Volumes and logs are below 
 For each deleted pod, FOLDER/deleted gets a line with its name and the number of nodes that still run.
 """
 
+import base64
 import json
 import os
 import re
@@ -45,6 +46,18 @@ def address_of(ordinal: str) -> str:
     return f"127.0.77.{int(ordinal) + 1}"
 
 
+class MissingFileError(Exception):
+    """A Secret lacks a file that a volume names, so the pod has to wait."""
+
+
+def copy_secret(name: str, items: list[Json], folder: Path) -> None:
+    data = api("GET", f"secrets/{name}").get("data", {})
+    for item in items:
+        if item["key"] not in data:
+            raise MissingFileError
+        (folder / item["path"]).write_bytes(base64.b64decode(data[item["key"]]))
+
+
 class Pod:
     def __init__(self, pod: Json) -> None:
         self.name: str = pod["metadata"]["name"]
@@ -62,8 +75,12 @@ class Pod:
         if claim:
             # As with WaitForFirstConsumer.
             api("PATCH", f"persistentvolumeclaims/{claim}/status", {"status": {"phase": "Bound"}})
+        if secret := volume.get("secret"):
+            copy_secret(secret["secretName"], secret["items"], folder)
         for source in volume.get("projected", {}).get("sources", []):
             match source:
+                case {"secret": {"name": name, "items": items}}:
+                    copy_secret(name, items, folder)
                 case {"serviceAccountToken": {"path": path}}:
                     token = api("POST", f"serviceaccounts/{self.spec['serviceAccountName']}/token", {"spec": {}})
                     (folder / path).write_text(token["status"]["token"])
@@ -83,7 +100,11 @@ class Pod:
             return text.replace("0.0.0.0", self.address)
 
         server = urlsplit(SERVER)
-        env = {each["name"]: local(each.get("value", self.name)) for each in self.container.get("env", [])}
+        # The only reference is to the pod's name. The API server omits an empty value.
+        env = {
+            each["name"]: self.name if "valueFrom" in each else local(each.get("value", ""))
+            for each in self.container.get("env", [])
+        }
         env |= {"KUBERNETES_SERVICE_HOST": str(server.hostname), "KUBERNETES_SERVICE_PORT": str(server.port)}
         args = [local(argument) for argument in self.container["args"]]
         if self.container["image"].endswith(":crashing") and args == ["gossip-worker"]:
@@ -115,7 +136,10 @@ class Pod:
         elif self.container["image"].endswith(":missing"):
             return
         elif not self.process:
-            self.start()
+            try:
+                self.start()
+            except MissingFileError:
+                return
         phase = "Running"
         if not self.is_node and self.process and not self.runs():
             phase = "Failed" if self.process.returncode else "Succeeded"

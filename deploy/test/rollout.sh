@@ -16,6 +16,14 @@ start_cluster() {
 }
 
 ctl() { gossipctl --endpoints 127.0.77.1:7001,127.0.77.2:7001,127.0.77.3:7001 "$@"; }
+certificates() { kubectl get secret gossip-certs --output 'jsonpath={.data}'; }
+
+# Copies the certificates as the chart's notes say, and makes `ctl` use the operator's.
+become_operator() {
+    (cd "$pods" && helm get notes gossip | sed -n '/umask/,$p' | bash -e)
+    export GOSSIP_TLS_CA=$pods/ca.crt GOSSIP_TLS_CERT=$pods/operator.crt GOSSIP_TLS_KEY=$pods/operator.key
+}
+
 change() { helm upgrade gossip "$chart" --reuse-values --timeout 3m "$@" >/dev/null; }
 rollout_says() { grep -qF "$1" "$pods/$(pod_of_job gossip-rollout).log"; }
 backup_claim() { kubectl get pvc gossip-backup --output 'jsonpath={.metadata.uid}'; }
@@ -108,10 +116,13 @@ check_maintenance() {
 }
 
 check_rollout() {
-    local claim
+    local claim first_certificates
     start_cluster rollout
     helm install gossip "$chart" --wait --timeout 3m
     has_ready_nodes 3
+    expect 1 'requires TLS' ctl run list
+    become_operator
+    first_certificates=$(certificates)
     claim=$(backup_claim)
     change --set image.tag=second --wait
     has_tags second second second
@@ -130,6 +141,32 @@ check_rollout() {
     deleted
     helm uninstall gossip
     test "$(backup_claim)" = "$claim"
+    test "$(certificates)" = "$first_certificates"
+}
+
+# A release without TLS keeps its pods until its owner chooses, and then moves to TLS as the manual says.
+check_migration() {
+    start_cluster migration
+    helm install gossip "$chart" --wait --timeout 3m --set insecure=true
+    ctl run create before-tls
+    expect 1 'set insecure=true' helm upgrade gossip "$chart" --reset-values
+
+    # `helm template` cannot see the nodes, so its Job must stop.
+    helm template gossip "$chart" --show-only templates/statefulset.yaml |
+        kubectl apply --server-side --force-conflicts --field-manager helm -f -
+    helm template gossip "$chart" --show-only templates/rollout.yaml | kubectl apply -f -
+    eventually rollout_says 'set insecure=true'
+    deleted
+    kubectl delete job gossip-rollout --cascade=foreground
+
+    change --set insecure=false,env.GOSSIP_PLAIN=allow
+    deleted 2 1 0
+    expect 0 before-tls ctl run list
+    change --set env.GOSSIP_PLAIN=
+    deleted 2 1 0
+    expect 1 'requires TLS' ctl run list
+    become_operator
+    expect 0 before-tls ctl run list
 }
 
 # add_machine NAME ZONE CPUS

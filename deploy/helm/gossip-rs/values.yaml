@@ -38,14 +38,18 @@ rollout:
 # Keeps the pods and their volumes without running the nodes, for `gossip-worker export` and `restore`.
 maintenance: false
 
+# Runs the nodes without TLS, so that every pod that can reach them has full access.
+insecure: false
+
+# By default the chart creates a CA and certificates, in the Secret RELEASE-certs.
 tls:
-  # A Secret with ca.crt, tls.crt and tls.key, for the role node/*. Without it, every caller has full access.
+  # Your own Secret instead, with ca.crt, tls.crt and tls.key, for the role node/*.
   # Never give it to an ingress or proxy: anonymous callers could then act as operators.
   secretName: ""
   # Without tokens, the chart's jobs need a Secret with the same keys, for the role operator. Needs secretName.
   clientSecretName: ""
 
-# Nodes accept tokens if one of fromCluster, url and keys is set. Needs TLS.
+# Nodes accept tokens if one of fromCluster, url and keys is set. Not with insecure.
 tokens:
   # Fetches the keys of service account tokens from this cluster's API server.
   fromCluster: false
@@ -56,7 +60,7 @@ tokens:
   # A fixed JSON Web Key Set. You must update it when the issuer changes its keys.
   keys: ""
   audience: gossip
-  # The issuer (iss) that tokens must name. Without it, any is accepted.
+  # The issuer (iss) that tokens must name. Required with fromCluster and url.
   issuer: ""
   # Roles by subject, such as "system:serviceaccount:search:crawler": [worker/search]. The chart adds its own jobs.
   grants: {}

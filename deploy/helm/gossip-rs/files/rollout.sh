@@ -1,40 +1,11 @@
 #!/usr/bin/env bash
+# shellcheck disable=SC2154 # api.sh sets `response`
 # Replaces the outdated pods of a StatefulSet one at a time, and exits when all pods are updated and available.
-# Environment: NAMESPACE, STATEFUL_SET, REPLICAS, VALUES_HASH, and CREDENTIALS, a folder with ca.crt and token.
-# It uses only bash, coreutils and openssl, because it runs in the nodes' image.
+# Environment: NAMESPACE, STATEFUL_SET, REPLICAS, VALUES_HASH, and that of api.sh.
 set -uo pipefail
 
 set_path=/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$STATEFUL_SET
 pods_path=/api/v1/namespaces/$NAMESPACE/pods
-last_message=''
-
-say() {
-    [[ $1 == "$last_message" ]] || echo "$1"
-    last_message=$1
-}
-
-# api METHOD PATH [BODY]: sets `response` to the body of the response. Fails unless its status is 2xx.
-api() {
-    local body=${3-} verify=-verify_hostname output
-    [[ ! $KUBERNETES_SERVICE_HOST =~ ^[0-9.]+$|: ]] || verify=-verify_ip
-    # With HTTP/1.0 the response is not chunked.
-    output=$(
-        printf '%s %s HTTP/1.0\r\nHost: kubernetes\r\nAuthorization: Bearer %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
-            "$1" "$2" "$(<"$CREDENTIALS/token")" "${#body}" "$body" |
-            timeout 15 openssl s_client -quiet -verify_quiet -verify_return_error -CAfile "$CREDENTIALS/ca.crt" \
-                "$verify" "$KUBERNETES_SERVICE_HOST" -connect "[$KUBERNETES_SERVICE_HOST]:$KUBERNETES_SERVICE_PORT"
-    )
-    response=${output#*$'\r\n\r\n'}
-    [[ $output == HTTP/1.?\ 2* ]] && return
-    say "$1 $2 failed: $(field message "$response" || echo 'no response from the API server')"
-    return 1
-}
-
-# field NAME JSON: the first string or number with this name. Quotes inside strings are escaped, so they cannot match.
-field() {
-    local pattern='"'$1'":("((\\.|[^"\\])*)"|([0-9]+))'
-    [[ $2 =~ $pattern ]] && echo "${BASH_REMATCH[2]}${BASH_REMATCH[4]}"
-}
 
 is_ready() {
     local pattern='"type":"Ready",[^}]*"status":"True"'
@@ -62,6 +33,13 @@ all_ready_except() {
     done
     reason='a node has only just become ready'
     [[ $(field availableReplicas "$stateful_set") -ge $needed ]]
+}
+
+# Whether replacing this pod would switch its node to the chart's certificates, and refuse its peers and clients.
+# certs.yaml has the same rule, but `helm template` cannot see the running nodes.
+would_lock_out() {
+    [[ ${pods[$1]} != *'"name":"GOSSIP_TLS_CERT"'* &&
+        $stateful_set == *"\"secretName\":\"$STATEFUL_SET-certs\""* && $stateful_set != *'"name":"GOSSIP_PLAIN","value":"allow"'* ]]
 }
 
 # The precondition protects a pod that has replaced this one in the meantime.
@@ -99,6 +77,10 @@ step() {
     done
 
     for name in "${outdated[@]}"; do
+        if would_lock_out "$name"; then
+            say "$name runs without TLS: set insecure=true to keep that, or env.GOSSIP_PLAIN=allow to move to TLS"
+            return 1
+        fi
         if [[ $(field phase "${pods[$name]}") == Pending ]] || all_ready_except "$name"; then
             evict "$name"
             return 1

@@ -62,7 +62,7 @@ securityContext:
 {{- define "gossip.clientEnv" -}}
 - { name: GOSSIP_ENDPOINTS, value: {{ include "gossip.endpoints" . | quote }} }
 - { name: GOSSIP_TIMEOUT, value: 60s }
-{{- if .Values.tls.secretName }}
+{{- if not .Values.insecure }}
 - { name: GOSSIP_TLS_CA, value: /etc/gossip/client/ca.crt }
 {{- if include "gossip.hasTokens" . }}
 - { name: GOSSIP_TOKEN_FILE, value: /etc/gossip/client/token }
@@ -75,22 +75,24 @@ securityContext:
 
 {{- define "gossip.clientMounts" -}}
 - { name: tmp, mountPath: /tmp }
-{{- if .Values.tls.secretName }}
+{{- if not .Values.insecure }}
 - { name: client, mountPath: /etc/gossip/client, readOnly: true }
 {{- end }}
 {{- end }}
 
 {{- define "gossip.clientVolumes" -}}
 - { name: tmp, emptyDir: {} }
-{{- if .Values.tls.secretName }}
+{{- if not .Values.insecure }}
 - name: client
   projected:
     defaultMode: 0440
     sources:
       {{- if include "gossip.hasTokens" . }}
       # Only the CA, never the nodes' key.
-      - secret: { name: {{ .Values.tls.secretName | quote }}, items: [{ key: ca.crt, path: ca.crt }] }
+      - secret: { name: {{ include "gossip.tlsSecret" . | quote }}, items: [{ key: ca.crt, path: ca.crt }] }
       - serviceAccountToken: { audience: {{ .Values.tokens.audience | quote }}, expirationSeconds: 3600, path: token }
+      {{- else if include "gossip.createsCerts" . }}
+      - secret: { name: {{ include "gossip.tlsSecret" . | quote }}, items: {{ include "gossip.certItems" "operator" }} }
       {{- else }}
       - secret: { name: {{ .Values.tls.clientSecretName | quote }} }
       {{- end }}
@@ -134,6 +136,12 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .name }} }
 subjects: [{ kind: ServiceAccount, name: {{ .name }}, namespace: {{ .root.Release.Namespace | quote }} }]
 {{- end }}
 
+{{/* The arguments of a container that runs files/NAME.sh. Takes root and name. */}}
+{{- define "gossip.script" -}}
+{{- $script := print (.root.Files.Get "files/api.sh") (.root.Files.Get (printf "files/%s.sh" .name)) -}}
+{{ list "bash" "-c" (replace "\r" "" $script) .name | toJson }}
+{{- end }}
+
 {{/* A hook that runs files/rollout.sh. Takes root and name (also of its service account). */}}
 {{- define "gossip.rolloutJob" -}}
 {{- $root := .root -}}
@@ -159,7 +167,7 @@ spec:
         - name: rollout
           {{- include "gossip.container" $root | nindent 10 }}
           {{- include "gossip.smallResources" $root | nindent 10 }}
-          args: {{ list "bash" "-c" ($root.Files.Get "files/rollout.sh" | replace "\r" "") "rollout" | toJson }}
+          args: {{ include "gossip.script" (dict "root" $root "name" "rollout") }}
           env:
             - { name: NAMESPACE, value: {{ $root.Release.Namespace | quote }} }
             - { name: STATEFUL_SET, value: {{ $root.Release.Name | quote }} }

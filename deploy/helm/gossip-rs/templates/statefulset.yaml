@@ -91,11 +91,14 @@ spec:
             # A subfolder, because a volume's root may contain lost+found.
             - { name: GOSSIP_DATA, value: /var/lib/gossip/data }
             {{- $env := dict "GOSSIP_LISTEN" "0.0.0.0:7001" "GOSSIP_HTTP_LISTEN" "0.0.0.0:7080" "GOSSIP_METRICS_LISTEN" "0.0.0.0:9100" }}
-            {{- range $name, $value := mergeOverwrite $env .Values.env }}
+            {{- /* Nodes with TLS would reject GOSSIP_INSECURE, so only the value `insecure` sets it. */}}
+            {{- range $name, $value := omit (mergeOverwrite $env .Values.env) "GOSSIP_INSECURE" }}
             {{- /* toJson keeps a large number from becoming 1e+06. */}}
             - { name: {{ $name | quote }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }} }
             {{- end }}
-            {{- if .Values.tls.secretName }}
+            {{- if .Values.insecure }}
+            - { name: GOSSIP_INSECURE, value: "true" }
+            {{- else }}
             - { name: GOSSIP_TLS_CA, value: /etc/gossip/tls/ca.crt }
             - { name: GOSSIP_TLS_CERT, value: /etc/gossip/tls/tls.crt }
             - { name: GOSSIP_TLS_KEY, value: /etc/gossip/tls/tls.key }
@@ -121,7 +124,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/gossip }
             - { name: tmp, mountPath: /tmp }
-            {{- if .Values.tls.secretName }}
+            {{- if not .Values.insecure }}
             - { name: tls, mountPath: /etc/gossip/tls, readOnly: true }
             {{- end }}
             {{- if include "gossip.hasTokens" . }}
@@ -132,8 +135,14 @@ spec:
             {{- end }}
       volumes:
         - { name: tmp, emptyDir: {} }
-        {{- if .Values.tls.secretName }}
-        - { name: tls, secret: { secretName: {{ .Values.tls.secretName | quote }}, defaultMode: 0440 } }
+        {{- if not .Values.insecure }}
+        - name: tls
+          secret:
+            secretName: {{ include "gossip.tlsSecret" . | quote }}
+            defaultMode: 0440
+            {{- if include "gossip.createsCerts" . }}
+            items: {{ include "gossip.certItems" "node" }}
+            {{- end }}
         {{- end }}
         {{- if include "gossip.hasTokens" . }}
         - { name: tokens, configMap: { name: {{ .Release.Name }}-tokens } }

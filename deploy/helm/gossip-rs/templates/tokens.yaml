@@ -8,6 +8,9 @@
 {{- mustFirst "invalid tokens.keys" }}
 {{- end }}
 {{- end }}
+{{- if not (or .Values.tokens.keys .Values.tokens.issuer) }}
+{{- fail "tokens.issuer is missing: set it to the iss of your tokens. For tokens.fromCluster, see `kubectl get --raw /.well-known/openid-configuration`" }}
+{{- end }}
 {{- $account := printf "system:serviceaccount:%s:%s" .Release.Namespace .Release.Name }}
 apiVersion: v1
 kind: ConfigMap
