@@ -24,7 +24,7 @@ pub use crate::config::subcommands::{Command, Restore};
 use crate::config::tuning::Tuning;
 pub use crate::config::unused::UnusedVariables;
 pub use crate::network::address::{check_address, check_node_name, same_address};
-use crate::network::address::{items, listen_address, reachable};
+use crate::network::address::{host_names, is_loopback, items, listen_address, reachable};
 
 const EXAMPLES: &str = "Examples:
   # A single node with a temporary data folder, for experiments
@@ -99,6 +99,9 @@ pub struct NodeArgs {
     /// Serve the status page, /metrics, /ready and /live here
     #[arg(long, env = "GOSSIP_HTTP_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub http_listen: Option<SocketAddr>,
+    /// More host names for the status page and the metrics without TLS, besides localhost, --id and the node's address
+    #[arg(long, env = "GOSSIP_HTTP_HOSTS", value_name = "NAME,…")]
+    pub http_hosts: Option<String>,
     /// How logs are written
     #[arg(long, env = "GOSSIP_LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -208,6 +211,8 @@ pub struct Settings {
     pub metrics_listen: Option<SocketAddr>,
     /// Where to serve the status page.
     pub http: Option<HttpListen>,
+    /// The names by which an HTTP request without TLS may address this node.
+    pub host_names: Vec<String>,
     /// The consensus settings, without the random seed.
     pub group: Config,
     /// The quotas of a new cluster.
@@ -294,6 +299,7 @@ impl NodeArgs {
             forward_writes: false,
             metrics_listen: None,
             http_listen: None,
+            http_hosts: None,
             log_format: LogFormat::Text,
             log: "info".into(),
             election_timeout_ms: ELECTION_TIMEOUT_MS,
@@ -348,8 +354,11 @@ impl NodeArgs {
         let planted = planted(self.mutant.as_deref(), self.unsafe_testing)?;
         #[cfg(not(feature = "mutants"))]
         let planted = Planted::NONE;
-        let auth = self.auth.clone().build(&id, &address, planted)?;
-        self.check_listeners(&auth)?;
+        let auth = self.auth.clone().build(&id, planted)?;
+        if !auth.may_listen_beyond_loopback() {
+            self.require_loopback()?;
+        }
+        let host_names = self.own_host_names(&id, &address)?;
 
         let tuning = self.tuning.unwrap_or_default();
         let memory_bytes = self.memory_mib.map(|mib| mib << 20).or_else(crate::system::memory_limit::detect);
@@ -374,6 +383,7 @@ impl NodeArgs {
             forward_writes: self.forward_writes,
             metrics_listen: self.metrics_listen,
             http: self.http_listen.map(HttpListen::Address),
+            host_names,
             group,
             quotas: Quotas { shards_per_tenant: self.shards_per_tenant, runs_per_tenant: self.runs_per_tenant },
             memory_bytes,
@@ -387,15 +397,23 @@ impl NodeArgs {
         })
     }
 
-    fn check_listeners(&self, auth: &Auth) -> Result<(), Invalid> {
+    fn require_loopback(&self) -> Result<(), Invalid> {
         let listeners =
             [("--listen", self.listen), ("--http-listen", self.http_listen), ("--metrics-listen", self.metrics_listen)];
+        let remedy = "give the node certificates (--tls-cert), or pass --insecure to give every caller full access";
         for (flag, address) in listeners {
-            if let Some(address) = address {
-                auth.check_listener(flag, address)?;
+            if let Some(address) = address.filter(|address| !is_loopback(*address)) {
+                return Err(Invalid::new(flag, format!("other machines can reach {address}: {remedy}")));
             }
         }
         Ok(())
+    }
+
+    fn own_host_names(&self, id: &str, address: &str) -> Result<Vec<String>, Invalid> {
+        let mut names = host_names("--http-hosts", self.http_hosts.as_deref().unwrap_or_default())?;
+        names.push(id.to_owned());
+        names.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
+        Ok(names)
     }
 
     fn check_testing_flags(&self) -> Result<(), Invalid> {

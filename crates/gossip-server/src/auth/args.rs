@@ -10,7 +10,6 @@ use gossip_tls::{Credentials, Files};
 use super::policy::{Keys, Policy};
 use super::reload::flag_error;
 use super::{Auth, Tls};
-use crate::network::address::host_names;
 
 /// The flags for TLS and authentication.
 #[derive(Args, Clone, Debug, Default)]
@@ -50,9 +49,6 @@ pub struct AuthArgs {
     /// Listen beyond loopback without --tls-cert, and give every caller full access
     #[arg(long, env = "GOSSIP_INSECURE")]
     pub insecure: bool,
-    /// More host names for the status page and the metrics without TLS, besides localhost, --id and the node's address
-    #[arg(long, env = "GOSSIP_HTTP_HOSTS", value_name = "NAME,…")]
-    pub http_hosts: Option<String>,
 }
 
 /// How plaintext connections are handled.
@@ -63,15 +59,11 @@ pub enum Plain {
 }
 
 impl AuthArgs {
-    /// Loads the credential files for the node named `id`, which others reach at `address`.
+    /// Loads the credential files for the node named `id`.
     ///
     /// # Errors
     /// The error identifies the invalid flag.
-    pub fn build(self, id: &str, address: &str, planted: Planted) -> Result<Auth, Invalid> {
-        let mut host_names = host_names("--http-hosts", self.http_hosts.as_deref().unwrap_or_default())?;
-        host_names.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
-        host_names.push(id.to_owned());
-
+    pub fn build(self, id: &str, planted: Planted) -> Result<Auth, Invalid> {
         let AuthArgs { tls_cert, tls_key, tls_ca, token_keys, token_audience, grants, plain, insecure, .. } = self;
         let need_tls = [
             ("--plain", plain.is_some()),
@@ -114,6 +106,6 @@ impl AuthArgs {
         if insecure && tls.is_some() {
             return Err(Invalid::new("--insecure", "cannot be used with --tls-cert"));
         }
-        Ok(Auth { tls, insecure, host_names: host_names.into(), planted, ..Auth::default() })
+        Ok(Auth { tls, insecure, planted, ..Auth::default() })
     }
 }

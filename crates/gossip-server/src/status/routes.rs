@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use gossip_core::coordination::{Invalid, RunId, TenantId};
+use gossip_tls::host;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
@@ -37,6 +38,8 @@ pub(super) struct Site {
     pub(super) node: Arc<OnceLock<Node>>,
     pub(super) reports: Reports,
     pub(super) metrics: PrometheusHandle,
+    /// The names by which a request without TLS may address this node.
+    pub(super) host_names: Vec<String>,
 }
 
 /// The flag whose address a listener has.
@@ -106,7 +109,7 @@ impl Site {
             _ => {}
         }
 
-        if client.is_plaintext && self.auth.is_foreign_host(request) {
+        if client.is_plaintext && host::is_foreign(&request.uri, &request.headers, &self.host_names) {
             return text(StatusCode::FORBIDDEN, FOREIGN_HOST);
         }
 
