@@ -54,14 +54,14 @@ pub trait Backend: Debug + Send + Sync {
     /// Opens or creates the database in an existing directory. Its main file is `db`.
     fn open_database(&self, dir: &Path) -> Result<Box<dyn Database>, StoreError>;
 
-    /// Opens a database that may be damaged, and leaves its files unchanged.
-    fn open_database_copy(&self, dir: &Path) -> Result<Box<dyn Database>, StoreError> {
+    /// Opens an existing database that may be damaged, and leaves its files unchanged.
+    fn open_database_copy(&self, dir: &Path, _: CorruptFiles) -> Result<Box<dyn Database>, StoreError> {
         self.open_database(dir)
     }
 
     /// Finds the snapshot parts and the metadata in a database that may be damaged, and leaves its files unchanged.
     fn scan_database(&self, dir: &Path) -> Scan {
-        match self.open_database_copy(dir).and_then(|database| database.scan_from(&[]).collect()) {
+        match self.open_database_copy(dir, CorruptFiles::Omit).and_then(|database| database.scan_from(&[]).collect()) {
             Ok(records) => Scan { records, damage: Vec::new() },
             Err(error) => Scan { records: BTreeMap::new(), damage: vec![error.to_string()] },
         }
@@ -69,6 +69,15 @@ pub trait Backend: Debug + Send + Sync {
 
     /// 64 random bits.
     fn random(&self) -> u64;
+}
+
+/// What a copy of a database does with corrupt files that the database can recreate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CorruptFiles {
+    /// The copy fails wherever the original would.
+    Keep,
+    /// The copy gives as many records as possible.
+    Omit,
 }
 
 /// The result of [`Backend::scan_database`].

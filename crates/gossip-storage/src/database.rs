@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use gossip_core::mutants::Planted;
-use gossip_core::record::{Change, Changes, Values, is_part, open, seal};
+use gossip_core::record::{Change, Changes, Values, is_part, open, part_keys, seal};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::backend::{Database, Items};
+use crate::backend::{CorruptFiles, Database, Items};
 use crate::dir::DataDir;
 use crate::error::{StoreError, cannot};
 use crate::journal::Journal;
@@ -47,6 +47,15 @@ impl Db {
         Ok(Db { engine: dir.backend.open_database(&path)?, dir: dir.clone() })
     }
 
+    /// Opens a copy of the database, if that exists.
+    pub(crate) fn open_copy(dir: &DataDir) -> Result<Option<Self>, StoreError> {
+        let path = dir.join(FOLDER);
+        if !dir.backend.exists(&path.join("db")) {
+            return Ok(None);
+        }
+        Ok(Some(Db { engine: dir.backend.open_database_copy(&path, CorruptFiles::Keep)?, dir: dir.clone() }))
+    }
+
     pub(crate) fn new_handle(&self) -> Result<Self, StoreError> {
         Ok(Db { engine: self.engine.new_handle()?, dir: self.dir.clone() })
     }
@@ -64,6 +73,11 @@ impl Db {
     pub(crate) fn keys(&self, range: Range<Vec<u8>>) -> impl Iterator<Item = Result<Vec<u8>, StoreError>> {
         let keys = self.engine.scan_from(&range.start).map(|item| item.map(|(key, _)| key));
         keys.take_while(move |key| !matches!(key, Ok(key) if *key >= range.end))
+    }
+
+    /// The keys of the parts of all snapshots that are newer than the one at `index`.
+    pub(crate) fn parts_after(&self, index: u64) -> impl Iterator<Item = Result<Vec<u8>, StoreError>> {
+        self.keys(part_keys(index.saturating_add(1)..u64::MAX))
     }
 
     /// Removes a key, without a sync.

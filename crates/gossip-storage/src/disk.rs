@@ -1,12 +1,13 @@
-//! An open data folder: recovery at startup, and durable writes.
+//! An open data folder: the writes of a start, and durable writes.
 
 use std::sync::Arc;
 
 use gossip_core::consensus::{Persist, Recovered, SnapshotRecord};
-use gossip_core::mutants::{Mutant, Planted};
+use gossip_core::mutants::Planted;
 use gossip_core::record::{Change, Changes, LOG_PREFIXES, RecordIndex};
 
 use crate::backend::File;
+use crate::checked::{Checked, check_owner};
 use crate::database::{self, Db, FORMAT, JOURNALED, OWNER, Records, VERSION, WRITES, set_meta};
 use crate::dir::{DATABASE_RESERVE, DataDir, JOURNAL_RESERVE};
 use crate::error::StoreError;
@@ -45,18 +46,23 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Opens or creates the store of the node `identity`, and reads all of it. [`crate::look`] must have returned that
-    /// identity, or none.
+    /// Does both steps of a start: [`Checked::read`] and [`Disk::resume`].
     ///
     /// # Errors
-    /// The folder is in use, belongs to another node, is not accessible, or is damaged.
+    /// As for those steps.
     pub fn open(dir: impl Into<DataDir>, identity: Identity, planted: Planted) -> Result<Opened, StoreError> {
+        Disk::resume(Checked::read(dir, identity, planted)?)
+    }
+
+    /// Opens or creates the store for writing. Records this start, drops a torn write, and syncs what was read.
+    ///
+    /// # Errors
+    /// The folder cannot be written.
+    pub fn resume(checked: Checked) -> Result<Opened, StoreError> {
         let _opening = Opening::begin();
-        let dir = dir.into();
-        if !identity.stored {
-            dir.create()?;
-        }
-        let lock = dir.lock()?;
+        // Bound first, so that after an error it is released last.
+        let lock = checked.lock;
+        let Checked { dir, identity, journal, records, writes, recovered, .. } = checked;
         let identity = Arc::new(IdentityFile::open(&dir, identity)?);
         let db = Db::open(&dir)?;
         let mut witness = Witness::open(&dir)?;
@@ -66,15 +72,7 @@ impl Disk {
         // A killed process may have left unsynced writes in the cache, and this process will rely on them.
         db.sync()?;
 
-        check_owner(&db, &identity)?;
-        let journal = read_journal(&db, identity.identity().folder_id)?;
-        let writes = last_write(&db, journal.as_ref())?;
-        if !planted.is(Mutant::ChecksumUnchecked) {
-            journal.iter().try_for_each(Journal::check_tail)?;
-            witness.check(writes)?;
-        }
-
-        let (recovered, records) = RecordIndex::recover(&Records(&db, journal.as_ref()), dir.sizes.part, planted)?;
+        claim(&db, &identity)?;
         let journal = journal.map(Journal::resume).transpose()?;
         witness.record(writes)?;
 
@@ -166,18 +164,6 @@ impl Disk {
     }
 }
 
-fn last_write(db: &Db, journal: Option<&Journal>) -> Result<u64, StoreError> {
-    match journal {
-        Some(journal) => Ok(journal.newest()),
-        None => Ok(db.meta(WRITES)?.unwrap_or_default()),
-    }
-}
-
-/// Reads the journal, if the database records that one exists.
-fn read_journal(db: &Db, folder_id: u64) -> Result<Option<Journal>, StoreError> {
-    (db.meta(FORMAT)? == Some(JOURNALED)).then(|| Journal::read(&db.dir, folder_id)).transpose()
-}
-
 /// Empties the data folder of a founding member that never participated in a cluster.
 ///
 /// # Errors
@@ -194,28 +180,12 @@ pub fn clear(dir: impl Into<DataDir>) -> Result<(), StoreError> {
     dir.remove("identity")
 }
 
-/// The database must be the one that was created for this folder's identity. sled treats a file that it cannot read as
-/// an empty database, so an empty database means data loss if this folder's database was already created.
-fn check_owner(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> {
+/// Records in a new database that it belongs to this folder, and then in the identity that the database exists.
+fn claim(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> {
     let identity = identity_file.identity();
-    let dir = &db.dir;
-    match (db.meta::<u32>(FORMAT)?, db.meta::<u64>(OWNER)?) {
-        (Some(VERSION | JOURNALED), Some(folder_id)) if folder_id == identity.folder_id => {}
-        (Some(VERSION | JOURNALED), _) => {
-            return Err(StoreError::Foreign(format!("the database in {dir} belongs to another node's data folder")));
-        }
-        (Some(other), _) => {
-            return Err(StoreError::Foreign(format!(
-                "data folder {dir} has format {other}, this build reads {VERSION} to {JOURNALED}"
-            )));
-        }
-        (None, _) if identity.stored => {
-            return Err(StoreError::Damaged(format!("the database in {dir} is missing or was replaced")));
-        }
-        (None, _) if db.scan_prefix(&[]).next().is_some() => {
-            return Err(StoreError::Foreign(format!("{dir} contains a database that gossip-rs did not create")));
-        }
-        (None, _) => db.commit(vec![set_meta(FORMAT, &VERSION), set_meta(OWNER, &identity.folder_id)])?,
+    let is_new = check_owner(db, &identity)?;
+    if is_new {
+        db.commit(vec![set_meta(FORMAT, &VERSION), set_meta(OWNER, &identity.folder_id)])?;
     }
     if identity.stored { Ok(()) } else { identity_file.set_stored() }
 }

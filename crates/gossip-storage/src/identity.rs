@@ -174,23 +174,30 @@ pub enum PeerRejection {
 }
 
 impl IdentityFile {
+    /// Returns the stored identity, and changes nothing.
+    ///
+    /// # Errors
+    /// Another process has initialized the folder, or it was rolled back or is damaged.
+    pub(crate) fn check(dir: &DataDir, identity: &Identity) -> Result<Option<Identity>, StoreError> {
+        let found = look(dir.clone())?;
+        if found.as_ref().is_some_and(|found| found.folder_id != identity.folder_id || found.node != identity.node) {
+            return Err(StoreError::InUse(dir.path.clone()));
+        }
+        Starts::check(dir)?;
+        Ok(found)
+    }
+
     /// Stores `identity` unless it is stored already, and records a new process start.
     ///
     /// # Errors
     /// Another process has initialized the folder, or it cannot be written.
     pub(crate) fn open(dir: &DataDir, identity: Identity) -> Result<Self, StoreError> {
-        match look(dir.clone())? {
-            Some(found) if found.folder_id == identity.folder_id && found.node == identity.node => {
-                if found == identity {
-                    // A killed process may have renamed the identity file without a sync.
-                    // No other file may become durable before it.
-                    dir.sync_dir(&dir.path)?;
-                } else {
-                    write(dir, &identity)?;
-                }
-            }
-            Some(_) => return Err(StoreError::InUse(dir.path.clone())),
-            None => write(dir, &identity)?,
+        if IdentityFile::check(dir, &identity)?.as_ref() == Some(&identity) {
+            // A killed process may have renamed the identity file without a sync.
+            // No other file may become durable before it.
+            dir.sync_dir(&dir.path)?;
+        } else {
+            write(dir, &identity)?;
         }
         let met = watch::channel(identity.met).0;
         let starts = Starts::begin(dir)?;

@@ -8,7 +8,7 @@ use gossip_core::mutants::Planted;
 use gossip_core::record::{LOG_PREFIXES, Loss, Salvage, is_part, open, part, part_keys};
 use serde::de::DeserializeOwned;
 
-use crate::backend::Scan;
+use crate::backend::{CorruptFiles, Scan};
 use crate::database::{self, Db, FORMAT, JOURNALED, OWNER, VERSION, WRITES};
 use crate::dir::DataDir;
 use crate::error::{StoreError, cannot};
@@ -175,9 +175,9 @@ impl Reader<'_> {
     fn read_database(&mut self) -> Result<(), StoreError> {
         let folder = self.dir.join(database::FOLDER);
         let path = folder.join("db");
-        let db = match self.dir.backend.open_database_copy(&folder) {
+        let db = match self.dir.backend.open_database_copy(&folder, CorruptFiles::Omit) {
             Ok(engine) => Db { engine, dir: self.dir.clone() },
-            // A full temporary folder is an I/O error, not corruption.
+            // A copy that cannot be made is an I/O error, not corruption.
             Err(error @ StoreError::Io { .. }) if self.dir.backend.exists(&path) => return Err(error),
             Err(error) => {
                 self.gap(format!("{}: {error}", path.display()));

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gossip_core::consensus::{Frozen, SnapshotRecord, Stored};
 use gossip_core::mutants::Planted;
-use gossip_core::record::{part_keys, read_part};
+use gossip_core::record::read_part;
 
 use crate::database::{Db, Records};
 use crate::error::StoreError;
@@ -29,7 +29,7 @@ struct Indexes {
 impl Snapshots {
     /// Removes snapshot parts newer than `current`, which earlier processes may have left.
     pub(crate) fn new(db: &Db, current: u64) -> Result<Self, StoreError> {
-        for key in db.keys(part_keys(current.saturating_add(1)..u64::MAX)) {
+        for key in db.parts_after(current) {
             db.remove(key?)?;
         }
         let indexes = Arc::new(Mutex::new(Indexes { current, encoded: BTreeMap::new() }));

@@ -18,15 +18,24 @@ pub(crate) struct Starts {
 }
 
 impl Starts {
+    /// Reads the record, and changes nothing.
+    ///
+    /// # Errors
+    /// The folder was rolled back, or is damaged.
+    pub(crate) fn check(dir: &DataDir) -> Result<Record, StoreError> {
+        let record: Record = read(dir, FILE)?.unwrap_or_default();
+        match record.set_back {
+            Some(why) => Err(StoreError::Foreign(why)),
+            None => Ok(record),
+        }
+    }
+
     /// Records a new process start of this node.
     ///
     /// # Errors
     /// The folder was rolled back, is damaged, or cannot be written.
     pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
-        let mut record: Record = read(dir, FILE)?.unwrap_or_default();
-        if let Some(why) = record.set_back {
-            return Err(StoreError::Foreign(why));
-        }
+        let mut record = Starts::check(dir)?;
         record.begin(dir.backend.random() | 1);
         write(dir, FILE, &record)?;
         Ok(Starts { record: CachedFile::new(dir, FILE, record) })

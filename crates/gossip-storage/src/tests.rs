@@ -1,7 +1,8 @@
 //! The store on the real file system. The simulator tests crashes and I/O errors.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use gossip_core::consensus::{Group, Members, Persist, Recovered, SnapshotRecord, StateMachine};
@@ -287,6 +288,70 @@ fn a_long_log_is_removed_over_several_writes() {
     assert!(chunks(&disk) > 0);
     disk.write(&[append(1_609)]).unwrap();
     assert_eq!(chunks(&disk), 1);
+}
+
+/// The contents of all files in a folder.
+fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let read = |path: PathBuf| match fs::read(&path) {
+        Ok(bytes) => [(path, bytes)].into(),
+        Err(_) => contents(&path),
+    };
+    paths.flat_map(read).collect()
+}
+
+#[test]
+fn a_refused_folder_is_unchanged() {
+    for level in LEVELS {
+        let parent = tempfile::tempdir().unwrap();
+        let intact = parent.path().join("intact");
+        let mut disk = new_disk(&intact, level);
+        store_snapshot(&mut disk, &group(3));
+        (2..=4).for_each(|index| disk.write(&[append(index)]).unwrap());
+        drop(disk);
+
+        let mut files = vec!["starts", "db/db"];
+        files.extend(level.has_journal().then_some("journal/00000000000000000001"));
+        let cases = files.into_iter().flat_map(|file| [(file, "flip"), (file, "cut")]);
+        for (number, (file, how)) in cases.chain([("db/db", "remove"), ("db/conf", "flip")]).enumerate() {
+            let folder = parent.path().join(number.to_string());
+            copy(&intact, &folder);
+            let mut bytes = fs::read(folder.join(file)).unwrap();
+            let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap() / 2;
+            bytes[middle] ^= 4;
+            match how {
+                "flip" => fs::write(folder.join(file), bytes).unwrap(),
+                "cut" => fs::write(folder.join(file), &bytes[..middle]).unwrap(),
+                _ => fs::remove_file(folder.join(file)).unwrap(),
+            }
+
+            let before = contents(&folder);
+            let outcome = Disk::open(&folder, look(&folder).unwrap().unwrap(), Planted::NONE);
+            assert!(outcome.is_err(), "{level:?}: {how} {file} was accepted");
+            assert!(contents(&folder) == before, "{level:?}: the start changed the folder after {how} {file}");
+        }
+    }
+}
+
+#[test]
+fn a_torn_snapshot_in_the_database_does_not_prevent_a_start() {
+    let parent = tempfile::tempdir().unwrap();
+    let running = parent.path().join("running");
+    let mut disk = new_disk(&running, Level::NEWEST);
+    store_snapshot(&mut disk, &group(3));
+    let used = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    let durable = used(&fs::read(running.join("db/db")).unwrap());
+    let unfinished = SnapshotRecord { index: 9, term: 1, data: entry(9, 100_000).data, ..SnapshotRecord::default() };
+    disk.snapshots().stage(&unfinished).unwrap();
+
+    // The power failed before the sync: one block was lost, but later ones were written.
+    let folder = parent.path().join("torn");
+    copy(&running, &folder);
+    let mut bytes = fs::read(folder.join("db/db")).unwrap();
+    let middle = durable.midpoint(used(&bytes));
+    bytes[middle..middle + 4096].fill(0);
+    fs::write(folder.join("db/db"), bytes).unwrap();
+    assert!(opened_again(&folder).recovered.snapshot == Some(group(3).image().unwrap()));
 }
 
 #[test]

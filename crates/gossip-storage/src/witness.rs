@@ -22,7 +22,6 @@ const SLOT: usize = 12;
 pub(crate) struct Witness {
     file: Box<dyn File>,
     path: PathBuf,
-    recorded: u64,
     next_slot: u64,
 }
 
@@ -49,28 +48,28 @@ pub(crate) fn read(dir: &DataDir) -> Result<Option<(u64, u64)>, StoreError> {
     Ok(bytes.chunks(SLOT).zip(0..).filter_map(|(slot, at)| Some((decode(slot)?, at))).max())
 }
 
+/// Fails if a write after `found`, the last one in the store, was durable.
+pub(crate) fn check(dir: &DataDir, found: u64) -> Result<(), StoreError> {
+    match read(dir)? {
+        Some((recorded, _)) if recorded > found => {
+            Err(StoreError::Damaged(format!("write {recorded} was durable, but the store ends at write {found}")))
+        }
+        _ => Ok(()),
+    }
+}
+
 impl Witness {
     /// Opens or creates the file.
     pub(crate) fn open(dir: &DataDir) -> Result<Self, StoreError> {
         let path = dir.join(FILE);
         let file = dir.backend.open(&path, OpenMode::Create).map_err(cannot("open", &path))?;
-        let (recorded, next_slot) = read(dir)?.map_or((0, 0), |(recorded, slot)| (recorded, (slot + 1) % 2));
-        Ok(Witness { file, path, recorded, next_slot })
-    }
-
-    /// Fails if a write after `found`, the last one in the store, was durable.
-    pub(crate) fn check(&self, found: u64) -> Result<(), StoreError> {
-        if found >= self.recorded {
-            return Ok(());
-        }
-        let recorded = self.recorded;
-        Err(StoreError::Damaged(format!("write {recorded} was durable, but the store ends at write {found}")))
+        let next_slot = read(dir)?.map_or(0, |(_, slot)| (slot + 1) % 2);
+        Ok(Witness { file, path, next_slot })
     }
 
     /// Records that this write is durable.
     pub(crate) fn record(&mut self, write: u64) -> Result<(), StoreError> {
         self.file.write_at(&encode(write), self.next_slot * SLOT as u64).map_err(cannot("write", &self.path))?;
-        self.recorded = write;
         self.next_slot = 1 - self.next_slot;
         Ok(())
     }
@@ -81,7 +80,7 @@ mod tests {
     use super::*;
 
     fn recorded(folder: &std::path::Path) -> u64 {
-        Witness::open(&folder.into()).unwrap().recorded
+        read(&folder.into()).unwrap().map_or(0, |(recorded, _)| recorded)
     }
 
     #[test]
@@ -106,10 +105,10 @@ mod tests {
     #[test]
     fn lost_durable_write_is_detected() {
         let folder = tempfile::tempdir().unwrap();
-        let mut witness = Witness::open(&folder.path().into()).unwrap();
-        witness.record(9).unwrap();
-        assert!(witness.check(9).is_ok());
-        assert!(witness.check(10).is_ok(), "the store may be ahead of the witness");
-        assert!(witness.check(8).is_err());
+        let dir = folder.path().into();
+        Witness::open(&dir).unwrap().record(9).unwrap();
+        assert!(check(&dir, 9).is_ok());
+        assert!(check(&dir, 10).is_ok(), "the store may be ahead of the witness");
+        assert!(check(&dir, 8).is_err());
     }
 }

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use gossip_common::data_folder::check_not_node_file;
 use gossip_core::consensus::{Member, Members};
 use gossip_core::mutants::Planted;
-use gossip_storage::{DataDir, Disk, Identity, check_room, clear, look};
+use gossip_storage::{Checked, DataDir, Disk, Identity, check_room, clear, look};
 
 use crate::backup::{Backup, UNKNOWN_CLUSTER, newest, source, summary};
 use crate::cluster::founding::Founding;
@@ -100,11 +100,11 @@ impl Target {
             None => identity,
         };
 
-        let mut opened = Disk::open(dir.clone(), identity, Planted::NONE)?;
-        if opened.recovered.hard_state.term > 0 {
+        let checked = Checked::read(dir.clone(), identity, Planted::NONE)?;
+        if checked.recovered.hard_state.term > 0 {
             return Err(not_empty(&dir, &own.name));
         }
-        Ok(opened.disk.found(&founding.record)?)
+        Ok(Disk::resume(checked)?.disk.found(&founding.record)?)
     }
 }
 
