@@ -8,6 +8,10 @@
 //! ```
 
 use std::fmt;
+use std::fs::{File, Permissions};
+use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -72,6 +76,25 @@ pub struct Member {
     pub address: String,
 }
 
+/// Prepares stdout for a backup. If it is a file that all users can access, it is closed to all but its owner.
+///
+/// # Errors
+/// Stdout is a terminal, which would change the backup's bytes.
+pub fn prepare_stdout() -> Result<(), String> {
+    if io::stdout().is_terminal() {
+        return Err("stdout is a terminal, which would damage the backup: redirect it to a file. \
+                    Omit -t for docker exec, kubectl exec and ssh, or pass -T to docker compose exec"
+            .into());
+    }
+    if let Ok(file) = io::stdout().as_fd().try_clone_to_owned().map(File::from)
+        && file.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o007 != 0)
+    {
+        // This fails for another user's file, and on a file system without permissions.
+        let _ = file.set_permissions(Permissions::from_mode(0o600));
+    }
+    Ok(())
+}
+
 /// Verifies a backup's length and checksum while it is streamed.
 #[derive(Debug, Default)]
 pub struct Check {
@@ -117,27 +140,37 @@ impl Check {
 /// # Errors
 /// The bytes are not the start of a backup that this build can read.
 pub fn head(start: &[u8]) -> Result<(Head, u64), String> {
-    let Some(rest) = start.strip_prefix(MARK.as_bytes()) else {
-        let is_gzip = start.starts_with(&[0x1f, 0x8b]);
-        return Err(if is_gzip {
-            "the file is compressed with gzip: decompress it first"
-        } else {
-            "the file is not a gossip-rs backup"
-        }
-        .into());
-    };
+    let Some(rest) = start.strip_prefix(MARK.as_bytes()) else { return Err(describe_other_start(start).into()) };
     let mut lines = rest.splitn(3, |byte| *byte == b'\n');
     let (Some(format), Some(head), Some(_)) = (lines.next(), lines.next(), lines.next()) else {
         return Err("the backup is truncated".into());
     };
+    if format.ends_with(b"\r") {
+        return Err("the backup is damaged: a terminal or a transfer as text has changed its line endings".into());
+    }
+    let Some(number) = str::from_utf8(format).ok().and_then(|format| format.parse::<u32>().ok()) else {
+        return Err("the backup is damaged: its first line cannot be read".into());
+    };
     if format != FORMAT.as_bytes() {
-        let format = String::from_utf8_lossy(format);
         return Err(format!(
-            "the backup has format {format}, this build reads format {FORMAT}: use the build that wrote it"
+            "the backup has format {number}, this build reads format {FORMAT}: use the build that wrote it"
         ));
     }
     let before = (MARK.len() + format.len() + head.len() + 2 + SUM) as u64;
     let head: Head = serde_json::from_slice(head).map_err(|_| "the backup is damaged: its header cannot be read")?;
     let expected_length = before.saturating_add(head.bytes);
     Ok((head, expected_length))
+}
+
+/// What is wrong with a file that does not start with [`MARK`].
+fn describe_other_start(start: &[u8]) -> &'static str {
+    let has_mark = || start.windows(MARK.len()).any(|window| window == MARK.as_bytes());
+    match start {
+        [] => "the file is empty",
+        [0x1f, 0x8b, ..] => "the file is compressed with gzip: decompress it first",
+        [0xff, 0xfe, b'g', 0, ..] => "the backup is damaged: it was converted to UTF-16, as by > in Windows PowerShell",
+        _ if MARK.as_bytes().starts_with(start) => "the backup is truncated",
+        _ if has_mark() => "the file has other data before the backup, such as messages or an archive's header",
+        _ => "the file is not a gossip-rs backup",
+    }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use gossip_client::{Client, Consistency};
 use gossip_common::atomic_file::AtomicFile;
-use gossip_common::backup::Check;
+use gossip_common::backup::{Check, prepare_stdout};
 use gossip_common::data_folder::{check_not_node_file, is_same_file};
 use serde_json::json;
 
@@ -42,10 +42,10 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
     Ok(global.print(out, &show::done(text, json))?)
 }
 
-/// A backup must replace neither a node's data nor this command's credentials.
+/// A backup must replace neither a node's data nor this command's credentials, and must not go to a terminal.
 fn check_target(global: &Global, file: &Path) -> Result<(), String> {
     if file == Path::new("-") {
-        return Ok(());
+        return prepare_stdout();
     }
     let Global { tls_ca, tls_cert, tls_key, token_file, .. } = global;
     if [tls_ca, tls_cert, tls_key, token_file].into_iter().flatten().any(|own| is_same_file(own, file)) {

@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn a_truncated_modified_or_foreign_file_is_rejected_in_one_line() {
         let good = file();
-        for length in [20, 60, 500, good.len() / 2, good.len() - 1] {
+        for length in [5, 20, 60, 500, good.len() / 2, good.len() - 1] {
             assert!(problem(&good[..length]).starts_with("truncated"), "{length}");
         }
         for at in [400, good.len() / 2, good.len() - 40, good.len() - 1] {
@@ -227,7 +227,11 @@ mod tests {
             assert_eq!(problem(&torn), "damaged: its checksum does not match", "{at}");
         }
         assert!(problem(&[&good[..], b"\n"].concat()).starts_with("too long"));
-        assert_eq!(problem(b""), "not a gossip-rs backup");
+        assert_eq!(problem(b""), "empty");
+        assert!(problem(b"gossip-rs backup 1\r\n{}\r\n").contains("a terminal"));
+        assert!(problem(b"gossip-rs backup \x11\n{}\n").contains("its first line"));
+        assert!(problem(b"\xff\xfeg\0o\0").contains("UTF-16"));
+        assert!(problem(&[b"a warning\n", &good[..]].concat()).contains("other data before the backup"));
         assert_eq!(problem(b"PK\x03\x04"), "not a gossip-rs backup");
         assert_eq!(problem(&[0x1f, 0x8b, 8, 0]), "compressed with gzip: decompress it first");
         let newer = [b"gossip-rs backup 2\n{}\n", &good[..]].concat();

@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use gossip_common::atomic_file::AtomicFile;
+use gossip_common::backup::prepare_stdout;
 use gossip_common::data_folder;
 use gossip_core::consensus::{Group, Recovered, StartError};
 use gossip_core::coordination::State;
@@ -21,12 +22,11 @@ use crate::system::exit::Exit;
 
 /// Writes a backup from a stopped node's folder.
 /// If the folder is damaged, saves the newest consistent state and reports what is lost.
-/// Lost entries are an error only if `is_strict`.
 ///
 /// # Errors
 /// The folder is in use or has no intact snapshot, or the backup cannot be written. With [`Exit::Incomplete`], the
 /// backup was still written.
-pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
+pub fn export(data: &Path, file: &Path, _strict: bool) -> Result<(), Exit> {
     let is_stdout = file == Path::new("-");
     if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;
 
@@ -76,11 +76,9 @@ pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     }
 
     if !loss.is_none() {
-        if is_strict {
-            return Err(Exit::Incomplete(describe(loss)));
-        }
-        warn(&describe(loss));
-    } else if !damage.is_empty() {
+        return Err(Exit::Incomplete(describe(loss)));
+    }
+    if !damage.is_empty() {
         warn(&format!("no entry is lost. The backup is complete up to the last entry, {}", loss.last_saved));
     }
     Ok(())
@@ -115,7 +113,7 @@ fn check_stdout(data: &Path) -> Result<(), String> {
     if target.is_ok_and(|target| target.is_file() && data_folder::contains_file(data, &target)) {
         return Err(inside("stdout", data));
     }
-    Ok(())
+    prepare_stdout()
 }
 
 fn inside(target: &str, data: &Path) -> String {

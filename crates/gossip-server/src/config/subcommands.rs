@@ -33,8 +33,8 @@ pub enum Command {
         data: PathBuf,
         /// The backup file to write, outside the data folder; - for stdout
         file: PathBuf,
-        /// Exit with 4 if entries may be lost; the backup is still written
-        #[arg(long)]
+        /// Has no effect: an export that may have lost entries always exits with 4
+        #[arg(long, hide = true)]
         strict: bool,
     },
     /// Create a founder's data folder from a backup

@@ -18,7 +18,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn any_corruption_fails_the_start_with_a_message() {
+async fn any_corruption_fails_the_start_with_a_message_and_no_change() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.journaled().await;
     cluster.prepare(300).await;
@@ -51,6 +51,7 @@ async fn any_corruption_fails_the_start_with_a_message() {
             _ => bytes[draw(used)] = 0xff,
         }
         fs::write(&damaged, bytes).unwrap();
+        let before = crate::export::files(&folder);
         fs::write(cluster.folder.path().join("n1.log"), "").unwrap();
         cluster.nodes[0].start();
         let node = &mut cluster.nodes[0];
@@ -65,6 +66,7 @@ async fn any_corruption_fails_the_start_with_a_message() {
         let log = node.log();
         assert_eq!(status.code(), Some(3), "{damaged:?}: {log}");
         assert!(log.lines().last().unwrap_or_default().starts_with("gossip-worker: "), "{log}");
+        assert!(crate::export::files(&folder) == before, "{damaged:?}: the start changed the folder: {log}");
     }
     assert!(refused > rounds / 4, "{refused} of {rounds} damaged stores were refused");
 }
@@ -106,7 +108,7 @@ async fn an_export_saves_what_precedes_the_damage_and_warns_of_the_rest() {
     let export = || {
         let ended = run_to_end(&["export", "--data", data.to_str().unwrap(), file.to_str().unwrap()]);
         let warned = String::from_utf8_lossy(&ended.stderr).contains("may lack acknowledged work");
-        assert_eq!(ended.status.code(), Some(0), "{ended:?}");
+        assert_eq!(ended.status.code(), Some(if warned { 4 } else { 0 }), "{ended:?}");
         let runs = gossip_worker::backup::Backup::read(&file).unwrap().head.runs;
         (runs, warned)
     };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{chown, symlink};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
@@ -25,7 +25,7 @@ fn printed(output: &Output) -> String {
 }
 
 /// The contents of all files in a folder.
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let read =
         |path: PathBuf| if path.is_dir() { files(&path) } else { [(path.clone(), fs::read(path).unwrap())].into() };
@@ -87,6 +87,27 @@ async fn no_command_overwrites_a_nodes_data() {
     assert!(files(root) == before, "a file was changed");
 }
 
+#[tokio::test]
+async fn a_backup_on_stdout_goes_to_no_terminal_and_to_no_file_that_others_can_read() {
+    let (mut cluster, data) = stopped_node().await;
+    let file = cluster.folder.path().join("backup");
+    let check = |command: &mut std::process::Command| {
+        let terminal = fs::File::options().read(true).write(true).open("/dev/ptmx").unwrap();
+        let refused = command.stdout(terminal).output().unwrap();
+        assert!(!refused.status.success() && printed(&refused).contains("stdout is a terminal"), "{refused:?}");
+
+        let redirected = fs::File::create(&file).unwrap();
+        redirected.set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
+        assert!(command.stdout(redirected).output().unwrap().status.success());
+        assert_eq!(Backup::read(&file).unwrap().head.runs, 3);
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    };
+    check(program().args(["export", "--data", text(&data), "-"]));
+    cluster.nodes[0].start();
+    cluster.ready().await;
+    check(gossip_programs::command("gossipctl").args(["--endpoints", &cluster.nodes[0].address, "backup", "-"]));
+}
+
 #[test]
 fn a_backup_does_not_overwrite_the_callers_key() {
     let certs = Certs::of_three_nodes();
@@ -136,8 +157,7 @@ async fn restore_prefers_a_newer_snapshot_whose_term_was_lost_to_an_older_log() 
     let [older, newer] = ["older", "newer"].map(|name| root.join(name));
     cluster.journaled().await;
     cluster.nodes[0].kill();
-    let strict = |file: &Path| run_to_end(&["export", "--strict", "--data", text(&data), text(file)]);
-    assert!(strict(&older).status.success());
+    assert!(run_to_end(&["export", "--strict", "--data", text(&data), text(&older)]).status.success());
     let older_head = Backup::read(&older).unwrap().head;
     assert!(older_head.term > 1);
     cluster.nodes[0].start();
@@ -145,11 +165,10 @@ async fn restore_prefers_a_newer_snapshot_whose_term_was_lost_to_an_older_log() 
     until("a snapshot", async || cluster.client.status().await.unwrap().snapshot_index > older_head.index + 9).await;
     cluster.nodes[0].kill();
     fs::remove_dir_all(data.join("journal")).unwrap();
-    for (lossy, code) in [(export(&data, &root.join("lenient")), 0), (strict(&newer), 4)] {
-        assert_eq!(lossy.status.code(), Some(code), "{lossy:?}");
-        for expected in ["in an unknown term", "journal is missing or empty", "are lost"] {
-            assert!(printed(&lossy).contains(expected), "{lossy:?}");
-        }
+    let lossy = export(&data, &newer);
+    assert_eq!(lossy.status.code(), Some(4), "{lossy:?}");
+    for expected in ["in an unknown term", "journal is missing or empty", "are lost"] {
+        assert!(printed(&lossy).contains(expected), "{lossy:?}");
     }
 
     let address = cluster.nodes[0].address.clone();
