@@ -8,10 +8,10 @@ inputs:
     description: The repository to scan. Check it out with fetch-depth 0.
     default: .
   rules:
-    description: A gitleaks.toml, "builtin" or "all". By default the repository's .gitleaks.toml, or else the built-in rules.
+    description: A gitleaks.toml, "builtin" or "all". By default the repository's .gitleaks.toml, or else the built-in rules. A pull request gets the version in its base commit.
     default: ""
   baseline:
-    description: An earlier JSON report, whose findings are omitted.
+    description: An earlier JSON report, whose findings are omitted. A pull request gets the version in its base commit.
     default: ""
   exclude:
     description: Paths to exclude, as in a .gitignore, one on each line.
