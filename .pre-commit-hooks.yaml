@@ -1,9 +1,9 @@
 - id: gossip-scan
   name: gossip-scan
   description: Rejects a commit that adds a secret. Compiles the scanner on first use, which needs Python 3.15, Rust and a C compiler.
-  entry: gossip-scan --staged
+  entry: gossip-scan --pre-commit
   language: python
-  pass_filenames: false
+  require_serial: true
   always_run: true
   stages: [pre-commit]
   minimum_pre_commit_version: 3.2.0
@@ -11,9 +11,9 @@
 - id: gossip-scan-system
   name: gossip-scan
   description: Rejects a commit that adds a secret. Uses the gossip-scan on PATH.
-  entry: gossip-scan --staged
+  entry: gossip-scan --pre-commit
   language: system
-  pass_filenames: false
+  require_serial: true
   always_run: true
   stages: [pre-commit]
   minimum_pre_commit_version: 3.2.0

@@ -8,6 +8,7 @@ mod watch;
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -19,9 +20,9 @@ use crate::source::history::{RULES_FILE, read_list};
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let cli = gossip_flags::parse::<Cli>(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let cli = gossip_flags::parse::<Cli>(arguments()).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
-        None => scan::run(&cli.scan),
+        None => scan::run(cli.scan),
         Some(Command::Rules(args)) => rules::run(&args),
         Some(Command::Start(args)) => cluster::start(&args),
         Some(Command::Work(args)) => cluster::work(&args),
@@ -42,9 +43,23 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// The command line. The pre-commit framework appends file names without `--`, and none of them may act as an option.
+fn arguments() -> Vec<OsString> {
+    let mut arguments: Vec<OsString> = std::env::args_os().collect();
+    if let [_program, first, rest @ ..] = &mut arguments[..]
+        && first == "--pre-commit"
+    {
+        let looks_like_option = |name: &OsString| name.as_encoded_bytes().starts_with(b"-");
+        for name in rest.iter_mut().filter(|name| looks_like_option(name) && Path::new(name).is_file()) {
+            *name = Path::new(".").join(&name).into();
+        }
+    }
+    arguments
+}
+
 /// Finds leaked secrets in files, buckets and git history
 ///
-/// Exit code: 0 nothing found, 1 secrets found, 2 incomplete scan (skipped files are listed)
+/// Exit code: 0 nothing found, 1 secrets found, 2 incomplete scan (skipped files are listed) or empty source
 #[derive(Debug, Parser)]
 #[command(name = "gossip-scan", version, args_conflicts_with_subcommands = true)]
 pub(crate) struct Cli {

@@ -12,6 +12,7 @@ use crate::bucket::{Access, Address};
 use crate::engine::Engine;
 use crate::item::{SecretKey, from_hex, hex};
 use crate::page::{check_format, first_format};
+use crate::private::SHARED_FOLDER;
 use crate::rules::{Rules, RulesError};
 use crate::scan::{DEFAULT_ARCHIVE_DEPTH, ENGINE_VERSION};
 use crate::source::history::{History, HistoryOptions, PinnedRepository};
@@ -85,6 +86,8 @@ pub enum ClusterError {
     Source(#[from] SourceError),
     #[error("{path} is empty on this machine: is it mounted?", path = .0.display())]
     Empty(PathBuf),
+    #[error("the scan was stopped before it had read everything: its run is {}", .0.name())]
+    Stopped(RunStatus),
     #[error("run {0:?} is not a scan")]
     NotAScan(String),
     #[error("{0}")]
@@ -132,12 +135,13 @@ impl ScanSpec {
             }
             created => drop(created?),
         }
-        place.make(0o777).map_err(failed(&place))?;
+        place.make(SHARED_FOLDER).map_err(failed(&place))?;
         let key = hex(&rand::random::<[u8; 32]>());
         let files = [
             ("rules.json", Some(inputs.rules.json())),
             ("key", Some(&key)),
-            (IGNORE_LIST, inputs.ignore_list),
+            // Written even if empty, to replace the list of a deleted scan with the same name.
+            (IGNORE_LIST, Some(inputs.ignore_list.unwrap_or_default())),
             (REPOSITORIES, (!inputs.repositories.is_empty()).then_some(repositories.as_str())),
         ];
         for (name, text) in files.into_iter().filter_map(|(name, text)| Some((name, text?))) {

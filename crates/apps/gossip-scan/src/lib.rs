@@ -23,6 +23,7 @@ pub mod model;
 pub mod mutants;
 mod order;
 pub mod page;
+mod private;
 pub mod report;
 pub mod results;
 pub mod rules;

@@ -31,7 +31,7 @@ pub enum Format {
     Json,
     /// SARIF 2.1.0, for code hosts
     Sarif,
-    /// SQL that inserts new findings: | sqlite3 secrets.db
+    /// SQL that inserts new findings: | (umask 077; sqlite3 secrets.db)
     Sqlite,
     /// SQL that inserts new findings: | psql
     Postgres,

@@ -3,6 +3,7 @@
 use crate::bucket::Access;
 use crate::item::{Item, Key, SecretKey, from_hex, hex};
 use crate::page::{Cursor, FORMAT, Open, Page, PageName, SealError, check_format, first_format};
+use crate::private::{OWN_FOLDER, close_to_others};
 use crate::scan::ENGINE_VERSION;
 use crate::source::SourceError;
 use crate::store::{HALF, ObservedETag, PageStore, StoreError, StoreLocation};
@@ -109,13 +110,17 @@ impl Results {
         let failed = |error| ResultsError::Io(path.display().to_string(), error);
         let place = StoreLocation::open(path, access).map_err(failed)?;
         // Keep the folder private, because even the locations of secrets are sensitive.
-        place.make(0o700).map_err(failed)?;
+        place.make(OWN_FOLDER).map_err(failed)?;
         let state = place.see(STATE).map_err(failed)?;
         if state.is_none() && place.names().map_err(failed)?.iter().any(|name| is_foreign(name)) {
             return Err(ResultsError::Foreign(place.to_string()));
         }
         let lock = match &place {
-            StoreLocation::Folder(folder) => Some(File::create(folder.path().join("lock")).map_err(failed)?),
+            StoreLocation::Folder(folder) => {
+                // The user may have created the folder.
+                close_to_others(&File::open(folder.path()).map_err(failed)?);
+                Some(File::create(folder.path().join("lock")).map_err(failed)?)
+            }
             StoreLocation::Bucket(..) => None,
         };
         if let Some(lock) = &lock {

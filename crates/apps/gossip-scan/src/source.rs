@@ -231,7 +231,7 @@ fn cores() -> usize {
 }
 
 /// Compiles `--exclude` patterns. They match paths relative to the source.
-fn exclusions(patterns: &[String]) -> io::Result<Gitignore> {
+pub(crate) fn exclusions(patterns: &[String]) -> io::Result<Gitignore> {
     let invalid = |error| io::Error::other(format!("--exclude: {error}"));
     let mut builder = GitignoreBuilder::new(".");
     for pattern in patterns {

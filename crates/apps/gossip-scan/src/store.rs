@@ -8,6 +8,7 @@ pub use folder::{FileSystem, Folder, NewFile};
 use crate::bucket::{Access, Address, Bucket, BucketError, MAX_PAGE, Precondition};
 use crate::item::Item;
 use crate::page::{Durable, Header, PageError, PageName, Written};
+use crate::private::SHARED_FOLDER;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -166,7 +167,7 @@ const ENDING: &str = ".jsonl.gz";
 impl PageStore {
     /// Creates a missing folder.
     pub fn new(place: StoreLocation) -> io::Result<Self> {
-        place.make(0o777)?;
+        place.make(SHARED_FOLDER)?;
         Ok(Self { place, headers: Arc::default() })
     }
 

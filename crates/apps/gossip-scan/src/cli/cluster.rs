@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use clap::Args;
-use gossip_client::{Client, Options, STALL_LIMIT, Tls};
+use gossip_client::{Client, Options, RunStatus, STALL_LIMIT, Tls};
 use indicatif::HumanBytes;
 use std::io::{BufWriter, Write};
 use std::num::NonZero;
@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-use super::output::{self, INCOMPLETE, OutputArgs};
+use super::output::{self, INCOMPLETE, NOTHING_SCANNED, OutputArgs, is_content};
 use super::watch::{Watch, counted};
 use super::{SourceArgs, single_folder, warn};
 use crate::bucket::{Address, Bucket};
@@ -257,8 +257,10 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     let mut scratch = Scratch::default();
     let mut entries = 0;
     let mut bytes = 0;
+    let mut has_content = false;
     for item in items {
         let mut item = item?;
+        has_content |= is_content(&item);
         entries += u64::from(!item.key.0.ends_with(b"\0"));
         bytes += item.bytes;
         if let Some(source) = source.as_ref().filter(|_| item.count_findings() > 0) {
@@ -267,9 +269,9 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
         if repositories > 0 { collector.add_history(item) } else { collector.add_file(item.key.clone(), item) }
     }
     let mut report = collector.finish();
-    if !progress.ended {
+    if let Some(reason) = gap(progress, has_content) {
         // Record this in the report too, so that a SARIF or HTML file does not look complete.
-        report.push(Key::default(), Item::unscanned(Key::default(), unfinished(progress)));
+        report.push(Key::default(), Item::unscanned(Key::default(), reason));
     }
     args.output.write(&report)?;
     let entries = if repositories > 0 { format!("{entries} commits and tags") } else { counted(entries) };
@@ -277,9 +279,16 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     Ok(args.output.exit_code(&report))
 }
 
-fn unfinished(progress: RunProgress) -> String {
+/// Why the scan as a whole is incomplete, if it is.
+fn gap(progress: RunProgress, has_content: bool) -> Option<String> {
     let open = if progress.open == 1 { "1 shard is open".into() } else { format!("{} shards are open", progress.open) };
-    format!("The scan has not ended: {open}. These are the findings so far.")
+    match progress.status {
+        RunStatus::Done => (!has_content).then(|| NOTHING_SCANNED.to_owned()),
+        RunStatus::Open | RunStatus::Active => {
+            Some(format!("The scan has not ended: {open}. These are the findings so far."))
+        }
+        status @ (RunStatus::Failed | RunStatus::Cancelled) => Some(ClusterError::Stopped(status).to_string()),
+    }
 }
 
 fn list_files(
@@ -287,15 +296,18 @@ fn list_files(
     items: impl Iterator<Item = Result<Item, StoreError>>,
 ) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(std::io::stdout().lock());
-    let mut is_complete = progress.ended;
+    let mut is_complete = true;
+    let mut has_content = false;
     for item in items {
         let item = item?;
         is_complete &= item.is_complete();
+        has_content |= is_content(&item);
         writeln!(out, "{}", serde_json::to_string(&item)?).context("cannot write the list")?;
     }
     out.flush().context("cannot write the list")?;
-    if !progress.ended {
-        eprintln!("{}", unfinished(progress));
+    if let Some(reason) = gap(progress, has_content) {
+        eprintln!("{reason}");
+        is_complete = false;
     }
     Ok(ExitCode::from(if is_complete { 0 } else { INCOMPLETE }))
 }

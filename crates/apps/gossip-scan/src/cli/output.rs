@@ -4,18 +4,24 @@ use anyhow::Context;
 use clap::{Args, ValueEnum};
 use std::fs::File;
 use std::io::{BufWriter, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use super::warn;
 use crate::confidence::Confidence;
-use crate::item::SecretKey;
+use crate::item::{Item, SecretKey};
+use crate::private::{OWN_FILE, close_to_others};
 use crate::report::ignored::Ignored;
 use crate::report::{Collector, Format, Report, display};
 use crate::text;
 
 /// The exit code of an incomplete scan.
 pub(super) const INCOMPLETE: u8 = 2;
+
+/// An empty source is usually a missing mount or a failed command, so it does not count as clean.
+pub(super) const NOTHING_SCANNED: &str = "nothing was scanned: it is empty, or all its files are excluded";
 
 const HOW_TO_ACCEPT: &str = "If a secret is real, remove it and revoke it. To accept a finding, add its stable fingerprint to \
                              .gitleaksignore, or put the comment gitleaks:allow on its line or alone on the line before.";
@@ -108,19 +114,32 @@ impl OutputArgs {
         Ok(collector)
     }
 
+    /// Opens the report's file or standard output, closed to other users.
+    fn open_report(&self) -> anyhow::Result<File> {
+        if let Some(path) = self.file() {
+            let opened = File::options().write(true).create(true).truncate(true).mode(OWN_FILE).open(path);
+            let file = opened.with_context(|| format!("--report-path {}", path.display()))?;
+            close_to_others(&file);
+            return Ok(file);
+        }
+        let stdout = File::from(std::io::stdout().as_fd().try_clone_to_owned().context("cannot write the report")?);
+        // Standard output may be a log that others need: it has earlier lines, or gets the text report.
+        let is_report_file = self.format() != Format::Text && stdout.metadata().is_ok_and(|file| file.len() == 0);
+        if is_report_file || self.show_secrets {
+            close_to_others(&stdout);
+        }
+        Ok(stdout)
+    }
+
     /// Writes the report, and lists the warnings and unscanned files on standard error.
     pub(super) fn write(&self, report: &Report) -> anyhow::Result<()> {
-        let out: Box<dyn Write> = match self.file() {
-            Some(file) => Box::new(File::create(file).with_context(|| format!("--report-path {}", file.display()))?),
-            None => Box::new(std::io::stdout().lock()),
-        };
-        let mut out = BufWriter::new(out);
+        let mut out = BufWriter::new(self.open_report()?);
         report.write(self.format(), &mut out).and_then(|()| out.flush()).context("cannot write the report")?;
         report.warnings(self.format()).for_each(|warning| warn(&warning));
         for (file, reason) in report.skipped() {
             eprintln!("not scanned: {}: {}", display::plain(&display::path(&file.0)), display::plain(reason));
         }
-        if report.skipped().any(|(file, _)| file.0 != b".") {
+        if report.skipped().any(|(file, reason)| file.0 != b"." && reason != NOTHING_SCANNED) {
             eprintln!("{HOW_TO_EXCLUDE}");
         }
         if self.format() == Format::Text && report.findings().next().is_some() {
@@ -136,6 +155,11 @@ impl OutputArgs {
             None => 0,
         })
     }
+}
+
+/// Whether an item shows that its source is not empty. A repository has items even if nothing in it is read.
+pub(super) fn is_content(item: &Item) -> bool {
+    item.key.is_file() || item.bytes > 0 || !item.is_complete()
 }
 
 pub(super) fn summary(report: &Report) -> String {

@@ -4,24 +4,26 @@ use anyhow::Context;
 use clap::Args;
 use indicatif::HumanBytes;
 use std::collections::HashSet;
+use std::ffi::OsStr;
 use std::num::NonZero;
 use std::ops::Bound;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use super::output::{self, OutputArgs};
+use super::output::{self, NOTHING_SCANNED, OutputArgs, is_content};
 use super::watch::{Watch, counted};
 use super::{SourceArgs, single_folder};
 use crate::engine::{Engine, Scratch};
 use crate::git::{Remote, Selection};
-use crate::item::{Item, SecretKey};
+use crate::item::{Item, Key, SecretKey};
 use crate::report::{Format, Report, display};
 use crate::results::{Plan, Recorder, Results};
 use crate::scan::{self, Progress, Remaining, Scan};
-use crate::source::folder::Files;
+use crate::source::folder::{Files, OwnFiles};
 use crate::source::history::{self, History, HistoryOptions, PinnedRepository, RULES_FILE};
 use crate::source::{self, KeyRange, Options, Source};
 
@@ -41,6 +43,9 @@ pub(crate) struct ScanArgs {
     /// Scan the changes in git's index, and report only the secrets that they add
     #[arg(long, conflicts_with_all = ["history", "range", "log_opts", "gitignore", "results"])]
     staged: bool,
+    /// For the pre-commit framework: like --staged during git commit, and otherwise scans the given files in full
+    #[arg(long, conflicts_with_all = ["staged", "history", "range", "log_opts", "gitignore", "results"])]
+    pre_commit: bool,
     #[command(flatten)]
     output: OutputArgs,
     /// Keep results in this folder or s3://BUCKET/PATH: an interrupted scan resumes, and unchanged files are skipped
@@ -55,6 +60,20 @@ pub(crate) struct ScanArgs {
 }
 
 impl ScanArgs {
+    /// Chooses what `--pre-commit` scans. The framework passes the staged files in a commit, and all with `--all-files`.
+    fn resolve_pre_commit(&mut self) -> anyhow::Result<()> {
+        let excluded = source::exclusions(&self.source.exclude)?;
+        // A pattern can match only a relative path.
+        self.paths.retain(|path| path.has_root() || !excluded.matched_path_or_any_parents(path, false).is_ignore());
+        // git sets this variable for its hooks.
+        let is_commit = std::env::var_os("GIT_INDEX_FILE").is_some();
+        if is_commit || self.paths.is_empty() {
+            self.staged = true;
+            self.paths.clear();
+        }
+        Ok(())
+    }
+
     /// The part of each repository to scan. `None` for a scan of files.
     fn selection(&self) -> anyhow::Result<Option<Selection>> {
         if let Some(text) = &self.log_opts {
@@ -66,8 +85,12 @@ impl ScanArgs {
     }
 }
 
-pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(mut args: ScanArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
+    if args.pre_commit {
+        args.resolve_pre_commit()?;
+    }
+    let args = &args;
     let mut paths = args.source.paths(&args.paths)?;
     paths.extend(paths.is_empty().then(|| ".".into()));
     args.output.check_inputs(&paths)?;
@@ -77,7 +100,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
         "cannot read {}: gitleaks subcommands are not supported; use PATH, --history PATH or --staged",
         paths[0].display()
     );
-    let folder = single_folder(&paths);
+    let folder = if args.pre_commit { Some(Path::new(".")) } else { single_folder(&paths) };
     let selection = args.selection()?;
     let is_history = selection.is_some();
     anyhow::ensure!(
@@ -96,6 +119,8 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     });
     let (engine, rules_file) = loaded?;
     let has_rules_file = rules_file.is_some();
+    let mut own_files = OwnFiles::default();
+    args.output.own_files().chain(rules_file.as_deref()).for_each(|file| own_files.add(file));
     let open_results = |path| Results::open(path, &args.source.access());
     let mut results = args.results.as_deref().map(open_results).transpose().context("--results")?;
     let key = results.as_ref().map_or_else(|| SecretKey::new(rand::random()), |results| results.key().clone());
@@ -108,7 +133,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
             let history = History::new(repositories, HistoryOptions { default_rules_file: rules_file, ..options })?;
             (vec![Box::new(history) as Box<dyn Source>], count)
         }
-        None => (open_files(args, &paths, rules_file.as_deref())?, 0),
+        None => (open_files(args, &paths, &own_files)?, 0),
     };
     let current = std::env::current_dir().unwrap_or_default();
     let root = current.ancestors().nth(working_folder.components().count()).unwrap_or(&current);
@@ -136,6 +161,8 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     };
 
     let mut seen = HashSet::new();
+    // A source with nothing to scan is a mistake, but a commit or a range with nothing to scan is normal.
+    let is_change = args.pre_commit || selection.as_ref().is_some_and(|selection| *selection != Selection::All);
     let mut empty = Vec::new();
     let mut add = |source: &dyn Source, item: Item| {
         if is_history {
@@ -151,9 +178,12 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
             scope.spawn(|| scan::count(engine.rules(), &sources, &progress));
         }
         let outcome = sources.iter().map(Box::as_ref).try_for_each(|source| {
-            let mut has_entries = false;
-            let mut add = |source, item| {
-                has_entries = true;
+            let mut has_content = false;
+            let mut add = |source: &dyn Source, mut item: Item| {
+                has_content = has_content || is_content(&item) && !own_files.contains(&path_of(source, &item));
+                if is_empty_stream(source, &item) {
+                    item.skipped = Some(NOTHING_SCANNED.to_owned());
+                }
                 add(source, item);
             };
             let outcome = match &mut results {
@@ -166,7 +196,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
                     Ok(())
                 }),
             };
-            empty.extend((!has_entries && !is_history).then(|| source.name()));
+            empty.extend((!has_content && !is_change).then(|| source.name()));
             outcome
         });
         progress.ended.store(true, Relaxed);
@@ -175,13 +205,10 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     drop(watch);
     outcome?;
 
+    let mut report = collector.finish();
     for name in empty {
-        collector.warn(format!(
-            "{}: nothing was scanned: it is empty, or all its files are excluded",
-            display::path(&name.0)
-        ));
+        report.push(name, Item::unscanned(Key::default(), NOTHING_SCANNED.to_owned()));
     }
-    let report = collector.finish();
     args.output.write(&report)?;
     if !working_folder.is_empty() && report.findings().next().is_some() {
         eprintln!("Paths are relative to {}: use the .gitleaksignore there.", display::plain(&root.to_string_lossy()));
@@ -197,6 +224,16 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     // The process is about to exit, and freeing the rules would take a noticeable part of a pre-commit scan.
     std::mem::forget(engine);
     Ok(args.output.exit_code(&report))
+}
+
+fn path_of(source: &dyn Source, item: &Item) -> PathBuf {
+    OsStr::from_bytes(&source.canonical_key(&item.key).0).into()
+}
+
+/// Whether an item is a pipe or device that gave no data, as when the command before the pipe has failed.
+fn is_empty_stream(source: &dyn Source, item: &Item) -> bool {
+    let is_stream = || path_of(source, item).metadata().is_ok_and(|found| !found.is_file());
+    item.key.is_file() && item.bytes == 0 && item.is_clean() && is_stream()
 }
 
 /// The compiled rules, and the file that they come from.
@@ -217,15 +254,15 @@ fn history_options(args: &ScanArgs, selection: Selection) -> HistoryOptions {
 }
 
 /// One source for each folder or bucket, followed by one for all individual files.
-fn open_files(args: &ScanArgs, paths: &[PathBuf], rules_file: Option<&Path>) -> anyhow::Result<Vec<Box<dyn Source>>> {
-    let mut options = Options {
+fn open_files(args: &ScanArgs, paths: &[PathBuf], own_files: &OwnFiles) -> anyhow::Result<Vec<Box<dyn Source>>> {
+    let options = Options {
         exclude: args.source.exclude.clone(),
         gitignore: args.source.gitignore,
         results: args.results.clone(),
         access: args.source.access(),
+        own_files: own_files.clone(),
         ..Options::default()
     };
-    args.output.own_files().chain(rules_file).for_each(|file| options.own_files.add(file));
     let mut sources = Vec::new();
     let mut files = Vec::new();
     for path in paths {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// A run's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunProgress {
-    pub ended: bool,
+    pub status: RunStatus,
     /// The number of unfinished shards.
     pub open: u64,
 }
@@ -24,7 +24,7 @@ pub async fn read(
 ) -> Result<(RunProgress, impl Iterator<Item = Result<Item, StoreError>> + use<>), ClusterError> {
     // Read the run's status first: if the run has ended, the cursors below are final.
     let info = client.get_run(run, Consistency::Linearizable).await?.value;
-    let progress = RunProgress { ended: info.status == RunStatus::Done, open: info.counts.active + info.counts.parked };
+    let progress = RunProgress { status: info.status, open: info.counts.active + info.counts.parked };
     let store = spec.store(run)?;
     let mut tokens = Vec::new();
     let mut after = None;

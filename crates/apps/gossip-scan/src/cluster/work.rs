@@ -4,7 +4,7 @@ use super::commit::{Committer, Granted, Lease, Stop};
 use super::{ClusterError, ScanSpec};
 use crate::scan::{Limit, Progress, Remaining, Scan};
 use crate::source::Source;
-use gossip_client::{Client, Cursor, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId};
+use gossip_client::{Client, Consistency, Cursor, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId, RunStatus};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
@@ -30,7 +30,7 @@ impl From<Error> for Stop {
     }
 }
 
-/// Works on a run until it ends. This blocks, so `runtime` must have its own threads.
+/// Works on a run until it ends, and fails unless it ends as done. This blocks, so `runtime` must have its own threads.
 pub fn work(
     runtime: &Handle,
     client: &Client,
@@ -63,7 +63,10 @@ pub fn work(
             return Err(error);
         }
     }
-    Ok(())
+    match runtime.block_on(client.get_run(run, Consistency::Linearizable))?.value.status {
+        RunStatus::Done => Ok(()),
+        status => Err(ClusterError::Stopped(status)),
+    }
 }
 
 /// A shard that this worker has leased.

@@ -21,6 +21,10 @@ impl OwnFiles {
         self.0.extend(fs::metadata(path).ok().filter(Metadata::is_file).map(|file| (file.dev(), file.ino())));
     }
 
+    pub fn contains(&self, path: &Path) -> bool {
+        fs::metadata(path).is_ok_and(|file| self.0.contains(&(file.dev(), file.ino())))
+    }
+
     /// Rejects anything but a regular file, because opening a named pipe could block.
     fn open_regular(&self, path: &Path) -> io::Result<Content> {
         if path.metadata()?.is_file() { self.open(path) } else { Err(io::Error::other("it is not a regular file")) }

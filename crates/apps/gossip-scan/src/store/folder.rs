@@ -1,9 +1,10 @@
 //! Durable writes to a folder. All I/O goes through a [`FileSystem`], so the simulator runs this code too.
 
+use crate::private::SHARED_FILE;
 use std::fmt::Debug;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -114,7 +115,7 @@ impl FileSystem for Os {
     }
 
     fn create(&self, path: &Path, content: &[u8]) -> io::Result<Box<dyn NewFile>> {
-        let mut file = File::create_new(path)?;
+        let mut file = File::options().write(true).create_new(true).mode(SHARED_FILE).open(path)?;
         file.write_all(content)?;
         Ok(Box::new(file))
     }

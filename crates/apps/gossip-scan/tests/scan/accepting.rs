@@ -29,12 +29,21 @@ fn only_a_comment_on_its_own_line_applies_to_the_next_line() {
 }
 
 #[test]
-fn unreadable_files_and_empty_folders_are_explained() {
+fn unreadable_files_and_empty_sources_are_not_clean() {
     let sandbox = Sandbox::new();
     sandbox.write("src/b.7z", b"7z\xbc\xaf\x27\x1c");
     assert!(sandbox.expect("src", "", 2, &[]).stderr.contains("--exclude"));
     std::fs::create_dir_all(sandbox.path("mount/empty")).expect("a folder");
-    assert!(sandbox.expect("", "tmp mount", 0, &[]).stderr.contains("mount: nothing was scanned"));
+    assert!(sandbox.expect("", "tmp mount", 2, &[]).stderr.contains("mount: nothing was scanned"));
+    sandbox.init("new");
+    sandbox.write("only-report/report.json", "[]");
+    for args in
+        ["src --exclude '*'", "mount --results audit", "-", "--history new", "only-report -r only-report/report.json"]
+    {
+        assert!(sandbox.expect("", args, 2, &[]).stderr.contains("nothing was scanned"), "{args}");
+    }
+    sandbox.expect("new", "--staged", 0, &[]);
+    sandbox.expect("", "tmp/.keep", 0, &[]);
     assert!(!sandbox.expect("", "tmp", 0, &[]).stderr.contains("warning"));
 }
 

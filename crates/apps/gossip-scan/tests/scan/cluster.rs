@@ -1,7 +1,7 @@
 //! A distributed scan reports each file once and equals a local scan, even if its workers are killed.
 
-use crate::sandbox::{Sandbox, token};
-use gossip_client::{Client, Consistency, Options, ShardInfo, ShardStatus};
+use crate::sandbox::{Outcome, Sandbox, token};
+use gossip_client::{Client, Consistency, Options, RunStatus, ShardInfo, ShardStatus};
 use gossip_programs::{Node, until};
 use gossip_scan::cluster::{ScanSpec, read};
 use std::collections::BTreeSet;
@@ -110,7 +110,7 @@ fn killed_workers_lose_and_repeat_nothing() {
         let client = Client::connect(vec![node.to_string()], Options::default()).await.expect("a node");
         let spec = ScanSpec::of(&client, "r").await.expect("a scan");
         let (progress, items) = read(&client, "r", &spec).await.expect("a report");
-        assert!(progress.ended);
+        assert_eq!(progress.status, RunStatus::Done);
         items.map(|item| String::from_utf8(item.expect("a page").key.0).expect("text")).collect()
     });
     assert!(seen.is_sorted() && seen.len() == names.len() && seen.into_iter().collect::<BTreeSet<_>>() == names);
@@ -133,6 +133,50 @@ fn a_missing_source_is_not_reported_as_clean() {
     fs::write(folder.join("src/a"), "clean").expect("a file");
     assert_eq!(scan(&["work", "--run", "r"]), Some(0));
     assert_eq!(scan(&["report", "--run", "r"]), Some(0));
+}
+
+#[test]
+fn a_cancelled_or_empty_scan_is_no_success() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/a", "clean");
+    let cluster = Node::alone(&sandbox.path(""), &[]);
+    let run = |args: &str| sandbox.scan("", &format!("{args} --cluster {}", cluster.address));
+    assert_eq!(run("start --run empty --results shared --exclude a src").code, 0);
+    assert_eq!(run("work --run empty").code, 0);
+    assert_eq!(run("start --run stopped --results shared src").code, 0);
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = Client::connect(vec![cluster.address.clone()], Options::default()).await.expect("a node");
+        client.cancel_run(client.op_id(), "stopped", "").await.expect("a run");
+    });
+    for (args, reason) in [
+        ("report --run empty", "nothing was scanned"),
+        ("report --run empty --files", "nothing was scanned"),
+        ("work --run stopped", "cancelled"),
+        ("report --run stopped", "cancelled"),
+        ("report --run stopped --files", "cancelled"),
+    ] {
+        let outcome = run(args);
+        assert!(outcome.code == 2 && outcome.stderr.contains(reason), "{args}: {outcome:?}");
+    }
+}
+
+#[test]
+fn results_and_reports_are_closed_to_other_users() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/a", token(1));
+    let cluster = Node::alone(&sandbox.path(""), &[]);
+    let script = r#"umask 0; mkdir out out/local; touch out/old.html
+        "$0" start --run r --results out src && "$0" work --run r
+        "$0" report --run r --report-path out/new.json
+        "$0" src --results out/local --report-path out/old.html
+        "$0" src --format jsonl >out/baseline
+        "$0" src --show-secrets >out/secrets
+        "$0" src >out/log
+        find out -mindepth 1 -perm /o=rwx -print -o -name local -prune; find out/r out/new.json -type f | wc -l"#;
+    let mut shell = sandbox.program("sh", "");
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_gossip-scan")]).env("GOSSIP_ENDPOINTS", &cluster.address);
+    let outcome = Outcome::from(shell.output().expect("it runs"));
+    assert_eq!(outcome.stdout, "out/log\n5\n", "{outcome:?}");
 }
 
 #[test]

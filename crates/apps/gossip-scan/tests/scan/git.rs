@@ -200,6 +200,25 @@ fn staged_reports_only_secrets_that_the_index_adds() {
 }
 
 #[test]
+fn the_pre_commit_hook_scans_changes_in_a_commit_and_otherwise_whole_files() {
+    let sandbox = repository();
+    sandbox.write("r/--exit-code=0", "");
+    sandbox.write("r/.gitleaks.toml", crate::sandbox::RULES);
+    sandbox.commit("r", "old é.env", token(1));
+    let files = "--exit-code=0 .gitleaks.toml 'old é.env'";
+    sandbox.expect("r", &format!("--pre-commit {files}"), 1, &["old é.env:1"]);
+    assert_eq!(sandbox.scan_with_own_rules("r", &format!("--pre-commit {files}")).code, 1);
+    sandbox.expect("r", &format!("--pre-commit --exclude '*.env' {files}"), 0, &[]);
+    sandbox.expect("r", "--pre-commit", 0, &[]);
+
+    install_hook(&sandbox, "r/.git/hooks/pre-commit", &format!("\"$scan\" --pre-commit {files}"));
+    sandbox.git("r", "commit -q --allow-empty -m nothing");
+    sandbox.commit("r", "old é.env", format!("edited\n{}", token(1)));
+    sandbox.write("r/old é.env", token(2));
+    assert_ne!(sandbox.try_git("r", "commit -a -m leak", b"").code, 0);
+}
+
+#[test]
 fn a_range_covers_its_commits_and_works_in_a_pre_receive_hook() {
     let sandbox = repository();
     sandbox.commit("r", "known.env", token(1));
