@@ -6,7 +6,7 @@
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -27,9 +27,13 @@ pub(crate) struct SledCopy {
 }
 
 impl SledCopy {
-    /// Copies the database in `dir`.
+    /// Copies the database in `dir`. Its data folder must be locked.
     pub(crate) fn of(dir: &Path, corrupt_files: CorruptFiles) -> Result<Self, StoreError> {
-        let folder = private_folder().map_err(cannot("create a folder in /dev/shm or", &std::env::temp_dir()))?;
+        let metadata = fs::metadata(dir).map_err(cannot("read", dir))?;
+        let prefix = format!("gossip-db-{}-{}-", metadata.dev(), metadata.ino());
+        let temporary = std::env::temp_dir();
+        let folder = private_folder(SHARED_MEMORY.as_ref(), &prefix).or_else(|_| private_folder(&temporary, &prefix));
+        let folder = folder.map_err(cannot("create a folder in /dev/shm or", &temporary))?;
         let blobs = folder.path().join("blobs");
         fs::create_dir(&blobs).map_err(cannot("create", &blobs))?;
 
@@ -59,14 +63,36 @@ impl Drop for SledCopy {
     }
 }
 
-fn private_folder() -> io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("gossip-db-").permissions(Permissions::from_mode(0o700));
-    builder.tempdir_in(SHARED_MEMORY).or_else(|_| builder.tempdir())
+/// Creates a folder, and removes the earlier ones with this prefix. A start that ends in a panic of sled leaves its folder
+/// behind, and a service manager may repeat that start without end.
+fn private_folder(parent: &Path, prefix: &str) -> io::Result<TempDir> {
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        if entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes()) {
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+    tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
 }
 
 fn copy_to_memory(path: &Path) -> io::Result<File> {
     let mut copy = File::from(memfd_create("gossip-db", MemfdFlags::CLOEXEC)?);
     io::copy(&mut File::open(path)?, &mut copy)?;
     Ok(copy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_private_and_replaces_an_abandoned_one_of_the_same_database() {
+        let [database, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let copy = |dir: &TempDir| {
+            fs::write(dir.path().join("db"), "records").unwrap();
+            SledCopy::of(dir.path(), CorruptFiles::Keep).unwrap()
+        };
+        let [abandoned, of_other, newest] = [&database, &other, &database].map(copy);
+        assert!(!abandoned.path().exists() && of_other.path().exists());
+        assert_eq!(newest.path().metadata().unwrap().mode() & 0o077, 0);
+    }
 }

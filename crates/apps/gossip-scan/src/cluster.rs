@@ -86,7 +86,7 @@ pub enum ClusterError {
     Source(#[from] SourceError),
     #[error("{path} is empty on this machine: is it mounted?", path = .0.display())]
     Empty(PathBuf),
-    #[error("the scan was stopped before it had read everything: its run is {}", .0.name())]
+    #[error("the scan was stopped before it had read everything: its run has the status {}", .0.name())]
     Stopped(RunStatus),
     #[error("run {0:?} is not a scan")]
     NotAScan(String),
