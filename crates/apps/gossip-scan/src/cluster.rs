@@ -140,8 +140,8 @@ impl ScanSpec {
         let files = [
             ("rules.json", Some(inputs.rules.json())),
             ("key", Some(&key)),
-            // Written even if empty, to replace the list of a deleted scan with the same name.
-            (IGNORE_LIST, Some(inputs.ignore_list.unwrap_or_default())),
+            // A blank list replaces that of a deleted scan with the same name.
+            (IGNORE_LIST, Some(inputs.ignore_list.unwrap_or("\n"))),
             (REPOSITORIES, (!inputs.repositories.is_empty()).then_some(repositories.as_str())),
         ];
         for (name, text) in files.into_iter().filter_map(|(name, text)| Some((name, text?))) {
