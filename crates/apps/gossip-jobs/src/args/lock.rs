@@ -13,12 +13,12 @@ use super::work::Children;
 pub(super) const LOCK_HELP: &str = "\
 Waits for the lock, runs the command, and releases the lock. Waiters are served in order.
 
-  gossipctl lock report --no-wait --hold-at-least 5m --children wait -- ./job
+  gossipctl lock report --no-wait --hold-at-least 5m -- ./job
   gossipctl lock scheduler -- ./daemon
 
 The command keeps gossipctl's stdin, output and terminal, and receives its signals. It gets GOSSIP_LOCK, and \
-GOSSIP_FENCE, which rises with each holder. The lock is held until its children have exited too. Children that \
-stay idle for 10s after the command's exit are stopped. An upload can look idle, so choose with --children.
+GOSSIP_FENCE, which rises with each holder. The lock is held until its children have exited too, except for \
+daemons, which keep running. If a signal stops a child, the exit code is not 0.
 
 If the lock cannot be renewed, all these processes get SIGTERM, and SIGKILL before anyone else can get it. That cannot \
 stop another user's process, as under sudo, or work that a service runs, as with docker or ssh. It also fails on a paused \
@@ -56,7 +56,7 @@ pub struct Lock {
     /// Kill the command and its children this long after a stop signal [default: wait for the command]
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     pub grace: Option<Duration>,
-    /// How to handle child processes that outlive the command [default: stop them once idle]
+    /// How to handle child processes that outlive the command [default: wait, except for daemons]
     #[arg(long, value_name = "ACTION")]
     pub children: Option<Children>,
     /// The same as --children wait

@@ -1,7 +1,6 @@
 //! Inside a supervisor: a command and its descendants. Jobs, shards, pools and locks all wait for them and stop them
 //! here. `docs/use/job-commands.md` has the rules as a table.
 
-mod activity;
 pub(super) mod table;
 
 use std::mem::replace;
@@ -19,7 +18,6 @@ use tokio::time::Instant;
 use super::messages::Exit;
 use super::signals::STOP_SIGNALS;
 use crate::args::Children;
-use activity::Activity;
 use table::Process;
 
 /// How long descendants may outlive the command before they are stopped or reported, for example a `tee` of its output.
@@ -43,7 +41,7 @@ const MAX_STOP_CHECK: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Policy {
     pub(super) role: Role,
-    /// With `None`, the descendants of an item or a lock are awaited while they work.
+    /// With `None`, the descendants are awaited, except for daemons, which keep running.
     pub(super) children: Option<Children>,
     /// The time from a stop signal to SIGKILL. With `None`, the command decides what a forwarded signal means.
     pub(super) grace: Option<Duration>,
@@ -52,7 +50,7 @@ pub(super) struct Policy {
 /// Decides what happens to the processes that a command leaves behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Role {
-    /// Exit code 0 marks work as done. So the descendants are then awaited, except for daemons, which keep running.
+    /// Exit code 0 marks work as done, so [`Policy::children`] is always `None`.
     Task,
     /// The command of a pool's item. [`Policy::children`] applies after exit code 0.
     Item,
@@ -69,9 +67,10 @@ pub(super) struct ProcessTree {
     exit: Option<(Cause, Instant)>,
     /// The last stop signal that the tree got.
     signal: Option<Signal>,
+    /// The first signal that has kept a child from finishing. The command's exit code 0 then does not count.
+    child_signal: Option<Signal>,
     /// When the remaining processes get SIGKILL.
     kill_at: Option<Moment>,
-    activity: Activity,
     /// A descendant that was no daemon at the last check.
     awaited: Option<Pid>,
     daemons: Vec<i32>,
@@ -100,8 +99,8 @@ impl ProcessTree {
             started,
             exit: None,
             signal: None,
+            child_signal: None,
             kill_at: None,
-            activity: Activity::default(),
             awaited: None,
             daemons: Vec::new(),
             next_stop_check: Some(started + MIN_STOP_CHECK),
@@ -119,8 +118,11 @@ impl ProcessTree {
     }
 
     pub(super) fn outcome(&self, expired: bool) -> Exit {
-        let unknown = || Cause::Signal("an unknown signal".into());
-        let cause = self.exit.as_ref().map_or_else(unknown, |(cause, _)| cause.clone());
+        let cause = match (&self.exit, self.child_signal) {
+            (Some((Cause::ExitCode(0), _)), Some(signal)) => Cause::Signal(signal.to_string()),
+            (Some((cause, _)), _) => cause.clone(),
+            (None, _) => Cause::Signal("an unknown signal".into()),
+        };
         Exit { cause, expired, daemons: self.daemons.clone() }
     }
 
@@ -130,7 +132,8 @@ impl ProcessTree {
         let is_reload = signal == Signal::SIGHUP && self.policy.role == Role::Lock;
         if STOP_SIGNALS.contains(&signal) && !is_reload {
             self.interrupt(signal);
-            self.signal_all(&[signal, Signal::SIGCONT]);
+            let processes = self.signal_all(&[signal, Signal::SIGCONT]);
+            self.record_child_signal(&processes, signal);
         } else if self.exit.is_none() {
             // It would kill the children that do not expect it.
             let _ = kill(self.command, signal);
@@ -147,15 +150,18 @@ impl ProcessTree {
     }
 
     fn interrupt(&mut self, signal: Signal) {
-        // The command's success does not count if its children are kept from finishing.
-        if self.has_succeeded()
-            && let Some((cause, _)) = &mut self.exit
-        {
-            *cause = Cause::Signal(signal.to_string());
+        if self.has_succeeded() {
+            self.child_signal = Some(signal);
         }
         self.signal = Some(signal);
         if let Some(grace) = self.policy.grace {
             self.kill_within(grace);
+        }
+    }
+
+    fn record_child_signal(&mut self, processes: &[Process], signal: Signal) {
+        if processes.iter().any(|process| process.is_alive() && process.pid != self.command) {
+            self.child_signal.get_or_insert(signal);
         }
     }
 
@@ -206,20 +212,13 @@ impl ProcessTree {
 
     /// Handles the descendants of a command that has exited by itself.
     fn check_children(&mut self) {
-        let stops_when_idle = self.policy.role != Role::Task && self.policy.children.is_none();
         if !self.has_ended_normally() {
-            self.report_child("the command has failed; stopping its child", "");
+            self.report_child("the command has failed; stopping its child");
             self.stop();
         } else if self.policy.children == Some(Children::Stop) {
             self.stop();
-        } else if stops_when_idle && self.activity.is_idle() {
-            self.report_child(
-                "the command has exited; stopping its idle child",
-                ". To keep it, use --children wait or leave",
-            );
-            self.stop();
         } else if self.policy.children.is_none() && !replace(&mut self.done.report_wait, true) {
-            self.report_child("the command has exited; waiting for its child", "");
+            self.report_child("the command has exited; waiting for its child");
         }
     }
 
@@ -232,13 +231,14 @@ impl ProcessTree {
         if !replace(&mut self.done.terminate_ignoring, true) {
             for process in table::descendants().iter().filter(|process| process.ignores(signal)) {
                 let _ = kill(process.pid, Signal::SIGTERM);
+                self.child_signal.get_or_insert(Signal::SIGTERM);
             }
         }
     }
 
-    fn report_child(&mut self, before: &str, after: &str) {
+    fn report_child(&mut self, text: &str) {
         let child = self.awaited.and_then(Process::read).or_else(|| table::children().into_iter().next());
-        self.notices.extend(child.map(|child| format!("{before} {child}{after}")));
+        self.notices.extend(child.map(|child| format!("{text} {child}")));
     }
 
     /// Says once which child keeps a pool's item from restarting.
@@ -254,11 +254,11 @@ impl ProcessTree {
 
     /// Whether the command has ended normally, and all its remaining children may keep running.
     pub(super) fn has_only_daemons(&mut self) -> bool {
-        let is_daemon = match (self.policy.role, self.policy.children) {
+        let is_daemon = match self.policy.children {
             _ if !self.has_ended_normally() => return false,
-            (Role::Task, _) => Process::is_daemon,
-            (_, Some(Children::Leave)) => Process::is_alive,
-            _ => return false,
+            None => Process::is_daemon,
+            Some(Children::Leave) => Process::is_alive,
+            Some(Children::Wait | Children::Stop) => return false,
         };
         let awaited = self.awaited.and_then(Process::read).filter(|process| !is_daemon(process));
         let children = awaited.map_or_else(table::children, |process| vec![process]);
@@ -317,6 +317,9 @@ impl ProcessTree {
             let _ = killpg(self.command, Signal::SIGKILL);
         }
         let processes = self.signal_all(&[Signal::SIGKILL]);
+        if self.policy.children != Some(Children::Stop) {
+            self.record_child_signal(&processes, Signal::SIGKILL);
+        }
         if !replace(&mut self.done.report_kill, true) {
             let killed = || processes.first().map(|process| format!("{process} did not exit in time, and was killed"));
             self.notices.extend(unkillable_warning(&processes).or_else(killed));

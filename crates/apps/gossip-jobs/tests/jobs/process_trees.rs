@@ -131,39 +131,21 @@ fn ctrl_c_stops_the_calling_script() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_child_that_still_works_is_awaited() {
-    // Each takes longer than an idle child may.
-    let scripts = [
-        ("writer", "(for i in $(seq 14); do echo $i >> rows; sleep 1; done; echo whole >> state) &"),
-        ("late-reader", "echo whole > >(sleep 14; cat >> state)"),
-    ];
-    for_each(&[Mode::Job, Mode::Shard, Mode::Pool, Mode::Lock], &scripts, |case| {
+fn a_child_is_awaited_under_the_lease() {
+    let script = "echo whole > >(until [ -e go ]; do sleep 0.1; done; cat >> state)";
+    for_each(&[Mode::Job, Mode::Shard, Mode::Pool, Mode::Lock], &[("late-reader", script)], |case| {
         let mut gossipctl = case.start("");
         case.wait_for("log", "waiting for its child");
         assert!(case.is_leased());
+        case.write("go", "");
         case.wait_for("state", "whole");
         assert!(case.mode == Mode::Pool || gossipctl.exit_code() == Some(0));
     });
 }
 
 #[test]
-#[ignore = "slow"]
-fn an_idle_child_of_a_lock_or_an_item_is_stopped() {
-    let script = "setsid sleep 600 > /dev/null & echo $! >> pid; while sleep 0.5; do :; done & exit ${GOSSIP_LOCK:+7}";
-    for_each(&[Mode::Pool, Mode::Lock], &[("idle", script)], |case| {
-        let mut gossipctl = case.start("");
-        let child = case.pid("pid");
-        case.wait_for("log", "stopping its idle child");
-        until("the child has ended", || !runs(child));
-        assert!(case.mode == Mode::Pool || gossipctl.exit_code() == Some(7));
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_flag_makes_a_lock_wait_for_an_idle_child() {
-    for_each(&[Mode::Lock], &[("idle", "(sleep 15; echo whole > state) &")], |case| {
+fn a_flag_makes_a_lock_wait_for_a_daemon() {
+    for_each(&[Mode::Lock], &[("daemon", "setsid sh -c 'sleep 2; echo whole > state' > /dev/null &")], |case| {
         assert_eq!(case.start("--wait-for-children").exit_code(), Some(0));
         assert_eq!(case.file("state"), "whole\n");
     });
@@ -181,10 +163,15 @@ fn a_flag_stops_a_child_that_still_works() {
 }
 
 #[test]
-fn a_flag_leaves_a_child_running_without_the_lease() {
-    let script = "if [ -e pid ]; then echo again > state; else sleep 600 &> /dev/null & echo $! > pid; fi";
-    for_each(&[Mode::Pool, Mode::Lock], &[("daemon", script)], |case| {
-        let mut gossipctl = case.start("--children leave");
+fn a_daemon_or_a_child_with_a_flag_keeps_running_without_the_lease() {
+    leave_running("setsid sleep 600", "");
+    leave_running("sleep 600", "--children leave");
+}
+
+fn leave_running(child: &str, flags: &str) {
+    let script = format!("if [ -e pid ]; then echo again > state; else {child} &> /dev/null & echo $! > pid; fi");
+    for_each(&[Mode::Pool, Mode::Lock], &[("left", &script)], |case| {
+        let mut gossipctl = case.start(flags);
         let child = case.pid("pid");
         if case.mode == Mode::Pool {
             case.wait_for("state", "again");
@@ -205,7 +192,7 @@ fn the_children_of_an_interrupted_command_are_never_left() {
         let mut gossipctl = case.start("--children leave --grace 500ms");
         let child = case.pid("pid");
         signal(&gossipctl.0, Signal::SIGTERM);
-        gossipctl.exit_code();
+        assert_eq!(gossipctl.exit_code(), Some(143));
         assert!(!runs(child));
     });
 }

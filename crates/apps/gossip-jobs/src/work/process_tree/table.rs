@@ -20,8 +20,6 @@ pub(in crate::work) struct Process {
     session: i32,
     /// The process group that its terminal's input goes to. Negative without a terminal.
     foreground: i32,
-    /// The processor time of the process and of its finished children.
-    pub(super) ticks: u64,
     /// One bit for each signal, starting with number 1.
     ignored_signals: u64,
 }
@@ -38,7 +36,6 @@ impl Process {
             group: stat.pgrp,
             session: stat.session,
             foreground: stat.tpgid,
-            ticks: (stat.utime + stat.stime).saturating_add_signed(stat.cutime + stat.cstime),
             ignored_signals: stat.sigignore,
         })
     }
@@ -57,10 +54,6 @@ impl Process {
 
     pub(super) fn is_stopped(&self) -> bool {
         self.state == 'T'
-    }
-
-    pub(super) fn waits_for_disk(&self) -> bool {
-        self.state == 'D'
     }
 
     pub(super) fn ignores(&self, signal: Signal) -> bool {
