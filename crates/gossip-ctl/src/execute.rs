@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use gossip_client::{Client, Consistency};
+use gossip_client::{Client, Consistency, RunInfo};
 
 use crate::args::{LeaseCommand, NodeCommand, QuotaCommand, RunCall, ShardCommand, TenantCommand};
 use crate::call::{self, Call};
@@ -101,11 +101,17 @@ async fn call_and_print(client: &Client, global: &Global, call: Call, out: &mut 
     Ok(global.print(out, &report)?)
 }
 
-/// Prints a run's changes until it ends.
-pub async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Write) -> Result<(), Failure> {
+/// Prints a run's changes until it ends. Returns its last state.
+pub async fn watch(
+    client: &Client,
+    global: &Global,
+    run: &str,
+    out: &mut dyn Write,
+) -> Result<Option<RunInfo>, Failure> {
     let mut watch = client.watch_run(run);
     let mut last_printed = String::new();
     let mut is_pool = None;
+    let mut last = None;
     while let Some(change) = watch.next().await {
         let change = change?;
         if is_pool.is_none() {
@@ -120,6 +126,7 @@ pub async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Wr
             out.flush()?;
             last_printed = report.text;
         }
+        last = Some(change.value);
     }
-    Ok(())
+    Ok(last)
 }

@@ -31,8 +31,9 @@ Exit codes:
   2    unknown: it may have taken effect; repeat it with the printed --op-id
   3    no response from any node; for `status` and `members`, from at least one
   4    `check` found the machines too slow
-  5    `wait`, `work`: the run failed or was cancelled, failed items remain, or
-       the worker was drained. `run results`: results are missing
+  5    `wait`, `watch`, `work`: the run failed or was cancelled, failed items
+       remain, the worker was drained, or another command has finished items.
+       `run results`: results are missing
   6    `work`: too many items in a row failed on this machine
   7    `digest`: the nodes' states differ
   8    `digest`: not all nodes could be compared

@@ -14,15 +14,15 @@ use crate::args::Create;
 use crate::{job, pool};
 
 pub(crate) async fn create(client: &Client, op: OpId, args: Create, is_json: bool) -> Result<Report, Failure> {
-    let Create { run, metadata, input, csv_options, pool, retain } = args;
+    let Create { run, metadata, input, encoding, csv_options, pool, retain } = args;
     if let Some(retention) = retain {
         check_retention(client, retention).await?;
     }
 
     let mut report = if pool {
-        pool::items::create(client, op, &run, metadata, input.lines.as_deref()).await?
+        pool::items::create(client, op, &run, metadata, input.lines.as_deref(), encoding).await?
     } else if input.is_given() {
-        job::create::create(client, &run, &input, &csv_options, metadata).await?
+        job::create::create(client, &run, &input, encoding, &csv_options, metadata).await?
     } else {
         outcome::mutate(op, async { Ok(show::run(&client.create_run(op, &run, metadata.into_bytes()).await?)) }).await?
     };

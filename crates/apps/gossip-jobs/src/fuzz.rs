@@ -12,7 +12,7 @@ pub use crate::results::fuzz::results;
 
 /// A list's items, each followed by a NUL.
 pub fn list(path: &Path) -> Option<Vec<u8>> {
-    list::read(path).ok()
+    list::read(path, None).ok()
 }
 
 /// Reads the items at `positions`. Returns whether the block has them.

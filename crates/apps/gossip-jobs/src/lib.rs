@@ -83,7 +83,7 @@ async fn execute(cli: Cli, has_timeout: bool, out: &mut dyn Write) -> Result<(),
         Command::Tenant(command) => command.execute(&global, out).await,
         Command::Shard(command) => command.execute(&global, out).await,
         Command::Lease(command) => command.execute(&global, out).await,
-        Command::Watch { run } => gossip_ctl::watch(&global.client()?, &global, &run, out).await,
+        Command::Watch { run } => job::wait::watch(&global.client()?, &global, &run, out).await,
         Command::Run(command) => run_command(&global, command, out).await,
         Command::Work { args, preview } => {
             let outcome = if preview.dry_run {
@@ -113,7 +113,7 @@ async fn run_command(global: &Global, command: RunCommand, out: &mut dyn Write) 
     let client = &global.client()?;
     let consistency = global.consistency();
     let mut report = match command {
-        RunCommand::Watch { run } => return gossip_ctl::watch(client, global, &run, out).await,
+        RunCommand::Watch { run } => return job::wait::watch(client, global, &run, out).await,
         RunCommand::Results(command) => return results::print(client, global, command, out).await,
         RunCommand::Call(command) => return command.execute(client, global, out).await,
         RunCommand::Create(command) => create::create(client, global.op_id(client), command, global.json).await?,

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::job::blocks::Block;
+use crate::job::progress::Progress;
 use crate::job::{self, create};
 use crate::results;
 
@@ -42,10 +43,14 @@ struct Plan {
     settings: Settings,
 }
 
+/// The run that has the job's items during a reset. A name has at most 128 characters.
+pub(crate) fn copy_name(run: &str) -> String {
+    format!("{run:.122}.reset")
+}
+
 /// Items with an intact result in the folder `keep_results` stay done.
 pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path>) -> Result<Report, Failure> {
-    // A name has at most 128 characters.
-    let copy = &format!("{run:.122}.reset");
+    let copy = &copy_name(run);
     let (mut plan, is_resumed) = plan(client, run, copy).await?;
 
     let mut usage = None;
@@ -61,7 +66,8 @@ pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path
                     root.display()
                 )));
             }
-            usage = job::last_usage(client, run, |_| true).await?;
+            let progress = Progress::read(client, run, Consistency::Linearizable).await?;
+            usage = progress.finishers().first().cloned();
         }
     }
 
@@ -182,7 +188,7 @@ fn has_same_items(a: &Job, b: &Job) -> bool {
     (a.kind, a.items, &a.input) == (b.kind, b.items, &b.input)
 }
 
-async fn load(client: &Client, run: &str) -> Result<Option<RunLoad>, Error> {
+pub(crate) async fn load(client: &Client, run: &str) -> Result<Option<RunLoad>, Error> {
     match client.run_load(run, Consistency::Linearizable).await {
         Err(error) if error.kind() == Reason::RunNotFound => Ok(None),
         read => read.map(|read| Some(read.value)),

@@ -12,7 +12,7 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::ops::Range;
 use std::path::Path;
 
-use gossip_client::{Client, Consistency, Reason, RunInfo, ShardStatus};
+use gossip_client::{Client, Consistency, Error, Reason, RunInfo, ShardStatus};
 use gossip_common::format::{count, number};
 use gossip_common::job::{Destination, Job};
 use gossip_ctl::Global;
@@ -22,8 +22,8 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 
 use crate::args::Results;
-use crate::job;
 use crate::job::unsplit::Unsplit;
+use crate::{job, reset};
 use description::Description;
 pub(crate) use file::{Origin, ResultWriter, folder};
 use file::{Output, Record};
@@ -56,8 +56,8 @@ pub(crate) async fn print(client: &Client, global: &Global, args: Results, out: 
         }
     };
     let (expected, stored) = open(client, &args).await?;
-    if expected.source != Source::Cluster {
-        note(format!("{} is not available from the cluster; reading {}", args.run, stored.folder.display()));
+    if expected.source != Source::Cluster && !args.offline {
+        note(format!("{} is not in the cluster; reading {}", args.run, stored.folder.display()));
     }
 
     let mut out = BufWriter::with_capacity(64 * 1024, out);
@@ -119,14 +119,31 @@ pub(crate) fn intact(folder: &Path, job: &Job) -> Result<Vec<Range<u64>>, Failur
     Ok(Stored::scan(folder)?.read(job.items, &[], |_, _| ())?.intact)
 }
 
-/// Asks the cluster what to expect. If it is unreachable or no longer has the job, the folder is read by itself.
-async fn open(client: &Client, Results { run, results: root, .. }: &Results) -> Result<(Expected, Stored), Failure> {
+/// Asks the cluster what to expect. Only it knows of a reset, so the folder is read by itself only after the job's
+/// deletion, or on request.
+async fn open(client: &Client, args: &Results) -> Result<(Expected, Stored), Failure> {
+    let Results { run, results: root, offline, .. } = args;
     let tenant = &client.options().tenant;
+    if *offline {
+        let missing = || Failure::Usage(format!("{} has no results of {run}", root.display()));
+        return description::find(root, tenant, run)?.ok_or_else(missing);
+    }
+
     let info = match client.get_run(run, Consistency::Linearizable).await {
-        Err(error) if error.kind() == Reason::RunNotFound || error.is_passing() => {
+        Ok(read) => read.value,
+        Err(error) if error.kind() == Reason::RunNotFound => {
+            if reset::load(client, &reset::copy_name(run)).await?.is_some() {
+                let message = format!("the reset of {run} is not finished; repeat `{GOSSIPCTL} run reset {run}`");
+                return Err(Error { message, ..error }.into());
+            }
             return description::find(root, tenant, run)?.ok_or_else(|| error.into());
         }
-        read => read?.value,
+        Err(mut error) => {
+            if error.is_passing() {
+                error.message += &format!("\nIf {run} was not reset, --offline reads its results without the cluster");
+            }
+            return Err(error.into());
+        }
     };
     // The cluster is read first, because a result is stored before its item counts as done.
     let expected = Expected::read(client, run, &job_of(&info)?).await?;

@@ -19,6 +19,7 @@ mod pipes;
 mod pool;
 mod process_tree;
 mod review;
+mod secrets;
 mod shard_command;
 mod shard_supervisor;
 mod shards;

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
-use encoding_rs::Encoding;
 use gossip_ctl::parse;
 
 // clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
@@ -21,8 +20,9 @@ In a job (`run create --lines`, `--csv`, `--jsonl`, `--ids`, `--dates` or `--uui
   gossipctl work thumbs -j 8 -- convert {} {}.png
   gossipctl work users -j 8 --batch 5000 -- ./fill.py {from} {to}
 
-Without a placeholder, the item is appended. No shell is involved. Every item runs at least once, and again if its \
-worker dies before the next checkpoint. `work` exits with 0 only if every item of the job is done or skipped.
+Without a placeholder, the item is appended. No shell is involved. An item fails if it would act as an option, so write -- \
+before it. Every item runs at least once, and again if its worker dies before the next checkpoint. `work` exits with 0 only \
+if every item of the job is skipped, or done by this command or --label.
 
 The command gets GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER, GOSSIP_SLOT and GOSSIP_FENCE. It gets GOSSIP_ITEM, GOSSIP_FROM and \
 GOSSIP_TO where they apply.
@@ -54,13 +54,13 @@ Outside a pool, SIGUSR1 lets the running commands finish, and starts no more.";
 #[group(multiple = false)]
 pub struct JobInput {
     /// Start a job with one item per line of FILE, or of stdin for `-`. NUL separators work too
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "list")]
     pub lines: Option<PathBuf>,
     /// Start a job with one item per row of a table. Its header names the columns
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "list")]
     pub csv: Option<PathBuf>,
     /// Start a job with one item per line, each a JSON value
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "list")]
     pub jsonl: Option<PathBuf>,
     /// Start a job over these integers, excluding TO. FROM..=TO includes it
     #[arg(long, value_name = "FROM..TO", allow_hyphen_values = true)]
@@ -87,9 +87,6 @@ pub struct CsvOptions {
     /// With --csv: the character between columns, or `tab` [default: detected]
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     pub separator: Option<u8>,
-    /// With --csv: the file's encoding, such as windows-1250 or shift_jis [default: detected]
-    #[arg(long, value_name = "NAME", value_parser = encoding)]
-    pub encoding: Option<&'static Encoding>,
     /// With --csv: the line with the column names. Every row below it is an item [default: detected]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub header_line: Option<u64>,
@@ -107,11 +104,6 @@ fn separator(text: &str) -> Result<u8, String> {
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
         _ => Err("expected one ASCII character other than a quote, or `tab`".into()),
     }
-}
-
-fn encoding(text: &str) -> Result<&'static Encoding, String> {
-    Encoding::for_label_no_replacement(text.as_bytes())
-        .ok_or_else(|| "expected a name such as utf-8, utf-16le, windows-1252, macintosh, shift_jis or gbk".into())
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

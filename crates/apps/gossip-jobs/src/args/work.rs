@@ -38,9 +38,9 @@ pub struct Work {
     /// With --results: all workers share the folder, so any result that it lacks is an error
     #[arg(long, requires = "results")]
     pub shared_results: bool,
-    /// Jobs only: store and compare this text instead of the command
+    /// Jobs only: store and compare this text instead of the command. Repeat it to accept the items of other labels or hashes
     #[arg(long, value_name = "TEXT")]
-    pub label: Option<OsString>,
+    pub label: Vec<OsString>,
     /// Jobs only: store this text beside the label. Workers do not compare it
     #[arg(long, requires = "label", value_name = "TEXT")]
     pub label_note: Option<String>,
@@ -59,7 +59,7 @@ pub struct Work {
     /// How long a command and its children may take to exit after a signal or a stall, before they are killed
     #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "10s")]
     pub grace: Duration,
-    /// Pools only: how to handle child processes that outlive the command [default: stop them once idle]
+    /// Pools only: how to handle child processes that outlive the command [default: wait, except for daemons]
     #[arg(long, value_name = "ACTION")]
     pub children: Option<Children>,
     /// Plant a bug
@@ -73,7 +73,7 @@ pub struct Work {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Children {
-    /// Keep the lease until they have exited
+    /// Keep the lease until they have exited, including daemons
     Wait,
     /// Stop them 1s after the command's exit
     Stop,
@@ -87,11 +87,6 @@ impl Work {
         self.jobs.unwrap_or(1)
     }
 
-    /// The words that tell this worker's command from a different one.
-    pub fn identity(&self) -> &[OsString] {
-        self.label.as_ref().map_or(&self.command, std::slice::from_ref)
-    }
-
     /// One of the given flags that only a job supports.
     pub fn job_flag(&self) -> Option<&'static str> {
         let flags = [
@@ -100,7 +95,7 @@ impl Work {
             ("--max-failures", self.max_failures.is_some()),
             ("--no-retry", !self.no_retry.is_empty()),
             ("--results", self.results.is_some()),
-            ("--label", self.label.is_some()),
+            ("--label", !self.label.is_empty()),
             ("--live", self.live),
             ("--rate", self.start_interval.is_some()),
             ("--persistent", self.persistent),
@@ -133,4 +128,7 @@ pub struct Results {
     /// For programs: print the number of items, then each output as stored, after a line `POSITION ITEMS BYTES`
     #[arg(long)]
     pub raw: bool,
+    /// Read only the folder. Results that `run reset` has discarded may then be printed
+    #[arg(long)]
+    pub offline: bool,
 }

@@ -3,6 +3,7 @@
 //! Every step starts from the run's current state. So the command can be repeated after an interruption,
 //! or run on several machines at once.
 
+use encoding_rs::Encoding;
 use gossip_client::{Client, Consistency, Reason, RunInfo, RunStatus, ShardSpec};
 use gossip_common::format::count;
 use gossip_common::job::{FORMAT, Job, Kind};
@@ -15,7 +16,7 @@ use sha2::{Digest, Sha256};
 use super::layout::Layout;
 use super::list::{self, List};
 use super::sequence::Sequence;
-use super::{blocks, jsonl, table};
+use super::{blocks, jsonl, table, text};
 use crate::args::{CsvOptions, JobInput};
 
 /// Limits a request to 1 MiB.
@@ -25,10 +26,11 @@ pub(crate) async fn create(
     client: &Client,
     run: &str,
     input: &JobInput,
+    encoding: Option<&'static Encoding>,
     options: &CsvOptions,
     metadata: String,
 ) -> Result<Report, Failure> {
-    let list = read_list(input, options).map_err(Failure::Usage)?;
+    let list = read_list(input, encoding, options).map_err(Failure::Usage)?;
     let plan = match &list {
         Some((kind, list)) => plan_list(*kind, list, metadata),
         None => plan_range(input, metadata),
@@ -56,11 +58,17 @@ pub(crate) async fn create(
 }
 
 /// Returns `None` for a range.
-fn read_list(input: &JobInput, options: &CsvOptions) -> Result<Option<(Kind, List)>, String> {
+fn read_list(
+    input: &JobInput,
+    encoding: Option<&'static Encoding>,
+    options: &CsvOptions,
+) -> Result<Option<(Kind, List)>, String> {
+    let read_table = |bytes: Vec<u8>| table::parse(&text::decode_rows(&bytes, encoding)?, options);
+    let read_values = |bytes: Vec<u8>| jsonl::parse(&text::decode_rows(&bytes, encoding)?);
     Ok(match (&input.lines, &input.csv, &input.jsonl) {
-        (Some(path), ..) => Some((Kind::Lines, List { items: list::read(path)?, ..List::default() })),
-        (_, Some(path), _) => Some((Kind::Csv, list::read_with(path, |bytes| table::parse(bytes, options))?)),
-        (.., Some(path)) => Some((Kind::Jsonl, list::read_with(path, jsonl::parse)?)),
+        (Some(path), ..) => Some((Kind::Lines, List { items: list::read(path, encoding)?, ..List::default() })),
+        (_, Some(path), _) => Some((Kind::Csv, list::read_with(path, read_table)?)),
+        (.., Some(path)) => Some((Kind::Jsonl, list::read_with(path, read_values)?)),
         _ => None,
     })
 }

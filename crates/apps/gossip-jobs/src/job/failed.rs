@@ -180,6 +180,10 @@ async fn for_each_selected(
 ) -> Result<(u64, &'static str), Failure> {
     let Selection { run, items: names } = selection;
     let (entries, noun) = entries(client, run, false, Consistency::Linearizable).await?;
+    let status = client.get_run(run, Consistency::Linearizable).await?.value.status;
+    if matches!(status, RunStatus::Failed | RunStatus::Cancelled) {
+        return Err(Failure::rejected("RUN_ENDED", format!("{run} has ended as {status}, so it cannot continue")));
+    }
 
     let (completed, entries): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.is_not_run);
     let is_named = names.iter().any(|name| completed.iter().any(|entry| entry.is_named(name)));

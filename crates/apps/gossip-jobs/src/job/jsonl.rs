@@ -6,14 +6,11 @@ use serde_json::Value;
 
 use super::layout::{self, Layout};
 use super::list::List;
-use super::text;
 
 /// Every block stores the keys, so beyond this size they are left out.
 const MAX_KEY_BYTES: usize = 2_048;
 
-pub(super) fn parse(bytes: Vec<u8>) -> Result<List, String> {
-    let text = text::decode(bytes, None).map_err(|error| error.describe("save the file as UTF-8"))?;
-
+pub(super) fn parse(text: &str) -> Result<List, String> {
     let mut list = List::default();
     let mut keys = Some(Vec::new());
     let mut last = Value::Null;

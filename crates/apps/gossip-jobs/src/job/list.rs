@@ -4,10 +4,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 use gossip_common::format;
 
 use super::layout::Layout;
+use super::text;
 
 const MAX_ITEMS: u64 = 10_000_000;
 const MAX_BYTES: u64 = 512 << 20;
@@ -17,9 +18,16 @@ pub(super) const MAX_ITEM_BYTES: usize = 16_000;
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// The first bytes of gzip, zip, xz, zstd, lz4 and 7z files.
-const COMPRESSED: [&[u8]; 6] =
-    [b"\x1f\x8b", b"PK\x03\x04", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"\x04\x22\x4d\x18", b"7z\xbc\xaf"];
+/// The first bytes of gzip, zip, xz, zstd, lz4, 7z and xls files.
+const COMPRESSED: [&[u8]; 7] = [
+    b"\x1f\x8b",
+    b"PK\x03\x04",
+    b"\xfd7zXZ",
+    b"\x28\xb5\x2f\xfd",
+    b"\x04\x22\x4d\x18",
+    b"7z\xbc\xaf",
+    b"\xd0\xcf\x11\xe0",
+];
 
 /// A file that starts with this many different control characters is not a list.
 const MAX_CONTROL_CHARACTERS: usize = 8;
@@ -55,8 +63,8 @@ impl List {
 }
 
 /// Reads the lines of the file, or of stdin for `-`. Returns the items, each followed by a NUL.
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
-    read_with(path, parse)
+pub(crate) fn read(path: &Path, encoding: Option<&'static Encoding>) -> Result<Vec<u8>, String> {
+    read_with(path, |bytes| parse(bytes, encoding))
 }
 
 /// Reads the file, or stdin for `-`, and adds its name to any error.
@@ -69,16 +77,19 @@ pub(super) fn read_with<T>(path: &Path, parse: impl FnOnce(Vec<u8>) -> Result<T,
     if length.map_err(|error| format!("cannot read {name}: {error}"))? as u64 > MAX_BYTES {
         return Err(format!("{name} is larger than the limit of {} MiB; split it into several jobs", MAX_BYTES >> 20));
     }
+    if is_packed(&bytes) {
+        return Err(format!("{name} is a workbook, compressed or an archive; save it as text, or unpack it"));
+    }
     parse(bytes).map_err(|error| format!("{name}: {error}"))
 }
 
-fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    if is_packed(&bytes) {
-        return Err("the file is compressed or an archive; unpack it first".into());
-    }
-    let bytes = from_utf16(bytes)?;
+fn parse(bytes: Vec<u8>, encoding: Option<&'static Encoding>) -> Result<Vec<u8>, String> {
+    // `find -print0` writes file names, which need not be text in any encoding.
+    let is_utf_16 = Encoding::for_bom(&bytes).is_some_and(|(marked, _)| marked != UTF_8);
+    let is_raw = bytes.contains(&0) && encoding.is_none() && !is_utf_16;
+    let bytes = if is_raw { bytes } else { text::decode(&bytes, encoding)?.into_bytes() };
     if is_binary(&bytes) {
-        return Err("the file is binary; save the items as text, one per line".into());
+        return Err(text::BINARY.into());
     }
     let separator = separator(&bytes)?;
     let mut list = List::default();
@@ -91,7 +102,7 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     if list.count == 0 { Err("the list is empty".into()) } else { Ok(list.items) }
 }
 
-pub(super) fn is_packed(bytes: &[u8]) -> bool {
+fn is_packed(bytes: &[u8]) -> bool {
     let has_at = |offset: usize, magic: &[u8]| bytes.get(offset..).is_some_and(|rest| rest.starts_with(magic));
     let is_bzip2 = has_at(0, b"BZh") && (has_at(4, b"1AY&SY") || has_at(4, b"\x17rE8P\x90"));
     let is_tar = has_at(256, b"\0ustar");
@@ -125,9 +136,7 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
     let has_nuls_from = |start: usize| bytes.iter().skip(start).step_by(2).take(1_000).all(|byte| *byte == 0);
     let contains = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
     if contains(b"\0\n\0") || (bytes.contains(&b'\n') && (has_nuls_from(0) || has_nuls_from(1))) {
-        return Err(
-            "the file looks like UTF-16 without a byte order mark, or like mixed encodings; save it as UTF-8".into()
-        );
+        return Err(text::UNMARKED_UTF_16.into());
     }
     let last = &bytes[last_nul + 1..];
     let count = |wanted: u8| bytes.iter().filter(|byte| **byte == wanted).count();
@@ -138,38 +147,15 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
     Ok(0)
 }
 
-pub(super) fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    let Some((encoding, mark_length)) = Encoding::for_bom(&bytes).filter(|(encoding, _)| *encoding != UTF_8) else {
-        return Ok(bytes);
-    };
-    let encoded = &bytes[mark_length..];
-    let text = encoding.decode_without_bom_handling_and_without_replacement(encoded);
-
-    let (pairs, _) = encoded.as_chunks();
-    let unit = if encoding == UTF_16LE { u16::from_le_bytes } else { u16::from_be_bytes };
-    // A leading NUL means UTF-32.
-    let is_utf32 = pairs.first() == Some(&[0, 0]);
-    // A final 8-bit CRLF also reveals text that was appended in the middle of a line.
-    let is_mixed = bytes.ends_with(b"\r\n") || has_8_bit_line(pairs, unit);
-    let text = text.filter(|_| !is_utf32 && !is_mixed);
-    text.map(|text| text.into_owned().into_bytes())
-        .ok_or_else(|| "the file is not valid UTF-16; save it as UTF-8".into())
-}
-
-/// Whether 8-bit text was appended to UTF-16 text. Its bytes would decode as unrelated characters.
-fn has_8_bit_line(pairs: &[[u8; 2]], unit: fn([u8; 2]) -> u16) -> bool {
-    let is_text = |byte: &u8| *byte >= b' ' || b"\t\r\n".contains(byte);
-    pairs.split(|pair| unit(*pair) == u16::from(b'\n')).skip(1).any(|line| {
-        let length = line.iter().take_while(|pair| pair.iter().all(is_text) && unit(**pair) != 0xfeff).count();
-        let text = line[..length].as_flattened();
-        let valid = text.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        valid.as_bytes().as_chunks::<2>().0.iter().any(|pair| pair[1] == b'\n')
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        read(file.path(), None)
+    }
 
     #[test]
     fn common_encodings_and_separators_give_the_same_items() {
@@ -188,7 +174,8 @@ mod tests {
 
     #[test]
     fn items_are_not_changed() {
-        assert_eq!(parse(b" a \nm\xfcller\n a \n".to_vec()).unwrap(), b" a \0m\xfcller\0 a \0");
+        assert_eq!(parse(b" a \nb\n a \n".to_vec()).unwrap(), b" a \0b\0 a \0");
+        assert_eq!(parse(b"m\xfcller\0".to_vec()).unwrap(), b"m\xfcller\0");
         let utf16: Vec<u8> = "\u{feff}a\n上海\nગુજરાત\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(parse(utf16).unwrap(), "a\0上海\0ગુજરાત\0".as_bytes());
         assert_eq!(parse(b"one\ntwo\r\0 \0".to_vec()).unwrap(), b"one\ntwo\r\0 \0");
@@ -205,7 +192,8 @@ mod tests {
             (b"\xff\xfea\0\0\xd8", "UTF-16"),
             (b"one\ntw\0o\nthree\n", "both"),
             (b"a\nb\nc\n\0", "both"),
-            (b"aa\r\nc\0\r\0\n\0", "mixed"),
+            (b"aa\r\nc\0\r\0\n\0", "UTF-16"),
+            (b"a\nm\xfcller\n", "line 2 is not valid UTF-8"),
             (b"\xff\xfea\0\n\0bb\r\n", "UTF-16"),
             (b"\xff\xfea\0\n\0bbb\nc\n", "UTF-16"),
             (b"\xff\xfea\0\n\0bbb\nc\0\n\0", "UTF-16"),
@@ -226,7 +214,7 @@ mod tests {
         for _ in 0..20_000 {
             let pieces = [&b"a"[..], b"\n", b"\r", b"\0", b" ", BOM, b"\xff\xfe", b"\xfe\xff", b"\xd8"];
             let bytes: Vec<u8> = (0..random.usize(..8)).flat_map(|_| pieces[random.usize(..9)].to_vec()).collect();
-            if let Ok(items) = parse(bytes.clone()) {
+            if let Ok(items) = super::parse(bytes.clone(), None) {
                 let mut items = items.strip_suffix(b"\0").unwrap().split(|byte| *byte == 0);
                 assert!(items.all(|item| !item.is_empty()), "{bytes:?}");
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gossip_client::{Client, Consistency, RunInfo, RunLoad, RunStatus, ShardStatus, ShardSummary};
 use gossip_common::format::{self, count};
-use gossip_common::job::{Job, ShardItems};
+use gossip_common::job::{Job, ShardItems, Usage};
 use gossip_ctl::failure::Failure;
 use gossip_ctl::invoked::GOSSIPCTL;
 use gossip_ctl::show::{self, Report};
@@ -81,6 +81,11 @@ impl Progress {
         self.failed += self.not_run;
         self.left = self.total.saturating_sub(self.done + self.failed + self.skipped);
         Ok(())
+    }
+
+    /// The commands that have finished items of the job.
+    pub(crate) fn finishers(&self) -> &[Usage] {
+        &self.details.finishers
     }
 
     /// `rate` is in items or shards per second.

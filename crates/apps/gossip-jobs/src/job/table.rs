@@ -8,19 +8,16 @@ mod rows;
 
 use std::collections::BTreeSet;
 
-use encoding_rs::WINDOWS_1252;
 use gossip_common::format::count;
 
 use super::layout::{self, Layout};
 use super::list::List;
-use super::text;
 use crate::args::{CsvOptions, Quoting};
 use rows::{Row, SAMPLE_ROWS, Source};
 
-pub(super) fn parse(bytes: Vec<u8>, options: &CsvOptions) -> Result<List, String> {
+pub(super) fn parse(text: &str, options: &CsvOptions) -> Result<List, String> {
     let mut list = List::default();
-    let text = decode(bytes, options, &mut list.notes)?;
-    let source = source(&text, options)?;
+    let source = source(text, options)?;
     if options.quoting.is_none() {
         list.notes.extend(source.check_joined_rows()?);
     }
@@ -58,18 +55,6 @@ pub(super) fn parse(bytes: Vec<u8>, options: &CsvOptions) -> Result<List, String
     };
     form.read(source.rows().skip(header.map_or(0, |index| index + 1)), &mut list)?;
     Ok(List { layout: Some(Layout::Csv { columns, has_header: header.is_some() }), ..list })
-}
-
-fn decode(bytes: Vec<u8>, options: &CsvOptions, notes: &mut Vec<String>) -> Result<String, String> {
-    let mut encoding = options.encoding;
-    if encoding.is_none() && text::is_western(&bytes) {
-        encoding = Some(WINDOWS_1252);
-        let word = bytes.split(|byte| b" ,;|\t\r\n\"".contains(byte)).find(|word| !word.is_ascii()).unwrap_or_default();
-        let word = WINDOWS_1252.decode_without_bom_handling(word).0;
-        notes.push(format!("the file was read as Windows-1252. If {word:?} is wrong, create the job with --encoding"));
-    }
-    let remedy = "save the file as UTF-8, or name its encoding with --encoding, such as windows-1252 or utf-16le";
-    text::decode(bytes, encoding).map_err(|error| error.describe(remedy))
 }
 
 /// Skips the lines above `--header-line`, and a first line such as `sep=;`, which tells Excel the separator.

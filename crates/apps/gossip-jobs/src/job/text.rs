@@ -1,61 +1,61 @@
 //! Decodes a file that must be text.
 
-use encoding_rs::{DecoderResult, Encoding, UTF_8, WINDOWS_1252};
+use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16LE};
 
 use super::list;
 
-/// The characters beyond ASCII that are common in Western European text.
-const WESTERN: &str = "àáâãäåæçèéêëíîïñòóôõöøùúûüßÀÁÂÄÅÆÇÈÉÊÍÑÓÖØÚÜ€£°µ²§«»–—‘’“”…×\u{a0}";
+const REMEDY: &str = "save the file as UTF-8, or name its encoding with --encoding, such as windows-1252";
 
-#[derive(Debug)]
-pub(super) enum Undecodable {
-    /// Another encoding may work.
-    Encoding(String),
-    Other(String),
-}
+pub(super) const UNMARKED_UTF_16: &str =
+    "the file looks like UTF-16 without a byte order mark; save it as UTF-8, or use --encoding utf-16le";
 
-impl Undecodable {
-    /// `remedy` says what to do about a wrong encoding.
-    pub(super) fn describe(self, remedy: &str) -> String {
-        match self {
-            Undecodable::Encoding(cause) => format!("{cause}; {remedy}"),
-            Undecodable::Other(message) => message,
-        }
-    }
-}
+pub(super) const BINARY: &str = "the file is binary; save the items as text";
 
-/// A byte order mark takes precedence over `encoding`, whose default is UTF-8. The text has no NUL.
-pub(super) fn decode(bytes: Vec<u8>, encoding: Option<&'static Encoding>) -> Result<String, Undecodable> {
-    if list::is_packed(&bytes) || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
-        let message = "the file is a workbook, compressed or an archive; save it as CSV, or unpack it";
-        return Err(Undecodable::Other(message.into()));
-    }
-    let encoding = encoding.filter(|_| Encoding::for_bom(&bytes).is_none()).unwrap_or(UTF_8);
-    let bytes = list::from_utf16(bytes).map_err(Undecodable::Other)?;
-    let mut decoder = encoding.new_decoder_with_bom_removal();
+/// A byte order mark takes precedence over `encoding`, whose default is UTF-8.
+pub(super) fn decode(bytes: &[u8], encoding: Option<&'static Encoding>) -> Result<String, String> {
+    let mut decoder = encoding.unwrap_or(UTF_8).new_decoder();
     let mut text = String::with_capacity(decoder.max_utf8_buffer_length_without_replacement(bytes.len()).unwrap_or(0));
-    let (result, _) = decoder.decode_to_string_without_replacement(&bytes, &mut text, true);
-    let line_after = |text: &str| line_breaks(text.as_bytes()) + 1;
-    match text.find('\0') {
-        _ if result != DecoderResult::InputEmpty && list::is_binary(&bytes) => {
-            Err(Undecodable::Other("the file is binary; save the items as text".into()))
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    match result {
+        DecoderResult::InputEmpty if is_false_utf_16(bytes) => {
+            Err("the file is not valid UTF-16; save it as UTF-8".into())
         }
-        Some(0 | 1) => Err(Undecodable::Encoding("the file looks like UTF-16 without a byte order mark".into())),
-        Some(at) => Err(Undecodable::Other(format!("line {} has a NUL character", line_after(&text[..at])))),
-        None if result == DecoderResult::InputEmpty => Ok(text),
-        None => Err(Undecodable::Encoding(format!("line {} is not valid {}", line_after(&text), encoding.name()))),
+        DecoderResult::InputEmpty => Ok(text),
+        _ if Encoding::for_bom(bytes).is_none() && list::is_binary(bytes) => Err(BINARY.into()),
+        _ => Err(format!("line {} is not valid {}; {REMEDY}", line_after(&text), decoder.encoding().name())),
     }
 }
 
-/// Whether the bytes look like Western European text in Windows-1252. Other scripts have longer runs of bytes beyond
-/// ASCII, or rarer ones.
-pub(super) fn is_western(bytes: &[u8]) -> bool {
-    let is_common = |run: &[u8]| {
-        run.len() <= 2
-            && std::str::from_utf8(run).is_err()
-            && WINDOWS_1252.decode_without_bom_handling(run).0.chars().all(|c| WESTERN.contains(c))
+/// Like [`decode`], for a format that has no NUL.
+pub(super) fn decode_rows(bytes: &[u8], encoding: Option<&'static Encoding>) -> Result<String, String> {
+    let text = decode(bytes, encoding)?;
+    match text.find('\0') {
+        Some(0 | 1) => Err(UNMARKED_UTF_16.into()),
+        Some(at) => Err(format!("line {} has a NUL character", line_after(&text[..at]))),
+        None => Ok(text),
+    }
+}
+
+/// Whether a byte order mark of UTF-16 starts UTF-32, or a file to which 8-bit lines were appended.
+/// Both would decode without an error, as unrelated characters.
+fn is_false_utf_16(bytes: &[u8]) -> bool {
+    let Some((encoding, mark_length)) = Encoding::for_bom(bytes).filter(|(encoding, _)| *encoding != UTF_8) else {
+        return false;
     };
-    !bytes.is_ascii() && !bytes.contains(&0) && bytes.split(u8::is_ascii).filter(|run| !run.is_empty()).all(is_common)
+    let (pairs, _) = bytes[mark_length..].as_chunks();
+    let unit = if encoding == UTF_16LE { u16::from_le_bytes } else { u16::from_be_bytes };
+    let is_text = |byte: &u8| *byte >= b' ' || b"\t\r\n".contains(byte);
+    let has_8_bit_line = pairs.split(|pair| unit(*pair) == u16::from(b'\n')).skip(1).any(|line| {
+        let length = line.iter().take_while(|pair| pair.iter().all(is_text) && unit(**pair) != 0xfeff).count();
+        let text = line[..length].as_flattened();
+        let valid = text.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        valid.as_bytes().as_chunks::<2>().0.iter().any(|pair| pair[1] == b'\n')
+    });
+    pairs.first() == Some(&[0, 0]) || bytes.ends_with(b"\r\n") || has_8_bit_line
+}
+
+fn line_after(text: &str) -> u64 {
+    line_breaks(text.as_bytes()) + 1
 }
 
 /// Counts LF, CRLF and CR.

@@ -1,16 +1,17 @@
-//! `gossipctl wait`: prints a run's progress until its outcome is known.
+//! `gossipctl wait` and `watch`: print a run's progress until its outcome is known.
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use gossip_client::{Client, Consistency, LOCKS, RunStatus};
+use gossip_ctl::Global;
 use gossip_ctl::failure::Failure;
 use gossip_ctl::invoked::GOSSIPCTL;
 use gossip_ctl::show::Report;
 use tokio::time::{sleep, timeout};
 
-use super::progress::Progress;
+use super::progress::{Progress, aborted};
 use crate::args::Wait;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -67,6 +68,19 @@ pub(crate) async fn wait(
         Err(_) => format!("{run} was not seen to end within {time}, and the cluster does not respond"),
     };
     Err(Failure::StillRunning(message))
+}
+
+/// Succeeds only if the run ends with everything done or skipped.
+pub(crate) async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Write) -> Result<(), Failure> {
+    let Some(ended) = gossip_ctl::watch(client, global, run, out).await? else { return Ok(()) };
+    if ended.status != RunStatus::Done {
+        return Err(aborted(&ended));
+    }
+    // A job's shards can be completed although their items have not run.
+    match super::of(&ended)? {
+        Some(_) => read_with_retries(client, run).await?.outcome().unwrap_or(Ok(())),
+        None => Ok(()),
+    }
 }
 
 async fn follow(client: &Client, run: &str, printer: &mut Printer<'_>) -> Result<(), Failure> {

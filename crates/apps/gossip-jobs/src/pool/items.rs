@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
 
+use encoding_rs::Encoding;
 use gossip_client::{Client, OpId};
 use gossip_common::format::{count, number};
 use gossip_ctl::failure::Failure;
@@ -23,8 +24,9 @@ pub(crate) async fn create(
     run: &str,
     metadata: String,
     lines: Option<&Path>,
+    encoding: Option<&'static Encoding>,
 ) -> Result<Report, Failure> {
-    let items = read(Vec::new(), lines)?;
+    let items = read(Vec::new(), lines, encoding)?;
     let total = items.len() as u64;
     let json = json!({ "run": run, "status": "active", "pool": true, "items": total });
     mutate(op, async {
@@ -50,14 +52,18 @@ fn changed(run: &str, items: &[Vec<u8>], how: &str) -> Report {
     show::done(format!("{run}: {} {how}", count(items.len() as u64, "item")), json!({ "run": run, how: items.len() }))
 }
 
-fn resolve(PoolItems { run, items, lines }: PoolItems) -> Result<(String, Vec<Vec<u8>>), Failure> {
-    Ok((run, read(items.into_iter().map(OsStringExt::into_vec).collect(), lines.as_deref())?))
+fn resolve(PoolItems { run, items, lines, encoding }: PoolItems) -> Result<(String, Vec<Vec<u8>>), Failure> {
+    Ok((run, read(items.into_iter().map(OsStringExt::into_vec).collect(), lines.as_deref(), encoding)?))
 }
 
 /// Appends the file's lines to `items`, and checks them all.
-fn read(mut items: Vec<Vec<u8>>, lines: Option<&Path>) -> Result<Vec<Vec<u8>>, Failure> {
+fn read(
+    mut items: Vec<Vec<u8>>,
+    lines: Option<&Path>,
+    encoding: Option<&'static Encoding>,
+) -> Result<Vec<Vec<u8>>, Failure> {
     if let Some(path) = lines {
-        let list = list::read(path).map_err(Failure::Usage)?;
+        let list = list::read(path, encoding).map_err(Failure::Usage)?;
         items.extend(
             list.split(|byte| *byte == 0).filter(|item| !item.is_empty()).take(MAX_ITEMS + 1).map(<[u8]>::to_vec),
         );

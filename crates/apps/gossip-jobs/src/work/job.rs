@@ -1,10 +1,12 @@
 //! The worker loop for a job: one command per item or batch, with retries, checkpoints and automatic splits.
 
+mod arguments;
 mod attempt;
 mod capture;
 mod claim;
 mod context;
 mod health;
+mod identity;
 mod items;
 mod lease;
 mod output;
@@ -41,6 +43,9 @@ const END_POLL: Duration = Duration::from_millis(250);
 pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
     worker.drain_on_signal()?;
     let cx = Context::new(worker, job).await?;
+    if let Some(progress) = worker.shutdown.unless_stopping(read_with_retries(&worker.client, worker.run())).await {
+        identity::check_start(worker, &progress?)?;
+    }
 
     let slot = async |slot| {
         let mut runner = Runner::new(slot);
@@ -65,6 +70,9 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
     let progress = read_with_retries(&worker.client, worker.run()).await?;
     worker.log(&progress.report(None));
     let outcome = progress.outcome();
+    if outcome.is_some() {
+        identity::check_end(worker, &progress)?;
+    }
     if let (Some(Ok(())), Some(writer)) = (&outcome, cx.output.results())
         && let Some(warning) =
             results::finish(&worker.client, worker.run(), &cx.job, writer, worker.args.shared_results).await?
@@ -98,7 +106,10 @@ async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Fai
         if !cx.worker.verify_run(&guard, Some(&cx.job)).await? {
             continue;
         }
-        let next = shard::process(cx, &guard, runner).await;
+        let next = match identity::check_shard(cx.worker, &cx.job, &guard) {
+            Ok(()) => shard::process(cx, &guard, runner).await,
+            Err(failure) => Err(Abort::Fatal(failure)),
+        };
         // The next step may acquire this shard again, or wait for another worker to take it.
         if guard.check() != Err(Lost::Finished) {
             let _ = guard.give_back().await;

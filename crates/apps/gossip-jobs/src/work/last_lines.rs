@@ -1,4 +1,6 @@
-//! Keeps the last lines of a command's stderr.
+//! Keeps the last lines of a command's stderr, which the cluster stores after a failure.
+
+use super::secrets;
 
 /// Longer lines are truncated, because a line may never end.
 const MAX_LINE: usize = 4_096;
@@ -26,10 +28,10 @@ impl LastLines {
         }
     }
 
-    /// The last lines that are not blank, without colours and other control sequences.
+    /// The last lines that are not blank, without secrets, colours and other control sequences.
     pub(super) fn finish(mut self) -> Vec<String> {
         self.end_line();
-        self.lines
+        self.lines.iter().map(|line| secrets::hide(line)).collect()
     }
 
     fn end_line(&mut self) {

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::shard_command::{self, Ended};
 use super::supervisor;
 use super::worker::{Worker, backoff};
+use crate::job::wait::read_with_retries;
 
 /// The exit code that releases the shard: `EX_TEMPFAIL` in `sysexits.h`.
 pub(super) const TRY_LATER: i32 = 75;
@@ -24,6 +25,7 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 /// After this long without a shard, the worker prints what it is waiting for.
 const SILENT_WAIT: Duration = Duration::from_secs(3);
 
+/// Succeeds only if every shard is done or skipped.
 pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
     worker.reject_job_flags("has shards from `shard register`")?;
     worker.drain_on_signal()?;
@@ -57,11 +59,7 @@ pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
     if worker.shutdown.signal().is_some() {
         return Ok(());
     }
-    if worker.shutdown.was_drained_by_signal()
-        && !has_ended(&worker.client.get_run(worker.run(), Consistency::Linearizable).await?.value)
-    {
-        return Err(worker.drained());
-    }
+    read_with_retries(&worker.client, worker.run()).await?.outcome().unwrap_or_else(|| Err(worker.drained()))?;
     if !has_run.get() {
         worker.notice(worker.run(), "this worker ran nothing, because no shard was left");
     }

@@ -84,14 +84,15 @@ fn a_listed_exit_code_is_not_retried() {
 #[test]
 fn a_drained_worker_finishes_its_item_and_starts_no_more() {
     let fixture = Fixture::with_job("--ids 0..5");
-    let worker = logged(&fixture, fixture.worker("", &format!("echo $$ >> pids; {WAIT}; echo $1"))).spawn().unwrap();
+    let worker =
+        logged(&fixture, fixture.worker("--label l", &format!("echo $$ >> pids; {WAIT}; echo $1"))).spawn().unwrap();
     fixture.pids(1);
     signal(&worker, Signal::SIGUSR1);
     until("it drains", || fixture.file("log").contains("starting no more"));
     fixture.write("go", "");
     assert_eq!(expect_exit(5, worker.wait_with_output()).0, "0\n");
     assert!(fixture.file("log").contains("was drained"));
-    assert_eq!(sorted_numbers(&expect_exit(0, fixture.command("work r -- echo").output()).0), [1, 2, 3, 4]);
+    assert_eq!(sorted_numbers(&expect_exit(0, fixture.command("work r --label l -- echo").output()).0), [1, 2, 3, 4]);
 }
 
 #[test]

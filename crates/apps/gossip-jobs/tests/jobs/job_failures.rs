@@ -73,10 +73,10 @@ fn a_broken_machine_stops_and_uses_no_tries() {
 fn a_machine_that_breaks_leaves_its_items_to_another() {
     let fixture = Fixture::with_job("--ids 0..6");
     let script = "touch started; until [ -e go ]; do sleep 0.05; done";
-    let good = fixture.worker("--worker good", script).spawn().unwrap();
+    let good = fixture.worker("--label l --worker good", script).spawn().unwrap();
     until("the good worker is busy", || fixture.folder.path().join("started").exists());
     let script = "mkdir once || { echo $1 >> failed; exit 1; }";
-    let breaking = fixture.worker("--worker breaking --tries 1", script).spawn().unwrap();
+    let breaking = fixture.worker("--label l --worker breaking --tries 1", script).spawn().unwrap();
     until("an item has failed", || !fixture.file("failed").is_empty());
     // Without the other worker, the item would be parked after 2 s.
     std::thread::sleep(Duration::from_secs(3));
@@ -105,7 +105,7 @@ async fn a_worker_that_holds_its_leases_only_briefly_counts_as_active() {
 /// Starts a worker that fails its item once the file `go` exists.
 fn broken_worker(fixture: &Fixture) -> Child {
     let script = "touch started; until [ -e go ]; do sleep 0.05; done; exit 1";
-    let broken = fixture.worker("--worker broken --tries 1", script).spawn().unwrap();
+    let broken = fixture.worker("--label l --worker broken --tries 1", script).spawn().unwrap();
     until("the broken worker is busy", || fixture.folder.path().join("started").exists());
     broken
 }
@@ -113,7 +113,7 @@ fn broken_worker(fixture: &Fixture) -> Child {
 /// Starts a worker whose claim queues after that of the broken worker, which first leaves its item to others for 2 s.
 async fn later_good_worker(fixture: &Fixture) -> Child {
     sleep(Duration::from_secs(3)).await;
-    let good = fixture.worker("--worker good", "true").spawn().unwrap();
+    let good = fixture.worker("--label l --worker good", "true").spawn().unwrap();
     sleep(Duration::from_secs(2)).await;
     good
 }
@@ -203,12 +203,12 @@ fn an_item_that_kills_its_worker_is_set_aside_but_not_its_neighbours() {
 fn a_success_that_started_before_a_failure_does_not_blame_the_item() {
     let fixture = Fixture::with_job("--ids 0..4");
     let script = "touch started; until [ -e go ]; do sleep 0.05; done";
-    let good = fixture.worker("--worker good", script).spawn().unwrap();
+    let good = fixture.worker("--label l --worker good", script).spawn().unwrap();
     until("the good worker is busy", || fixture.folder.path().join("started").exists());
     // This worker's first command succeeds, but only after a later command has failed.
     let script =
         "if mkdir once; then until [ -s failed ]; do sleep 0.05; done; sleep 0.2; else echo >> failed; exit 1; fi";
-    let breaking = fixture.worker("--worker breaking -j 2 --tries 2", script).spawn().unwrap();
+    let breaking = fixture.worker("--label l --worker breaking -j 2 --tries 2", script).spawn().unwrap();
     until("an item has had its tries", || fixture.file("failed").lines().count() >= 2);
     std::thread::sleep(Duration::from_secs(1));
     fixture.write("go", "");

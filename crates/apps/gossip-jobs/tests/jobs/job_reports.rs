@@ -1,7 +1,6 @@
 //! Tests of the reports about a job: its fences, its command, its running and failed items, and items that did not run.
 
 use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Options, Reason};
-use gossip_common::job::Usage;
 use serde_json::json;
 
 use super::fixture::{Fixture, expect_exit, until};
@@ -48,6 +47,7 @@ async fn items_of_a_shard_that_another_worker_has_completed_did_not_run() {
         assert_eq!(expect_exit(5, fixture.command("wait r").output()).0, "r: 5 of 9, 4 not run\n");
         let failed = fixture.node.json("run failed r")["failed"].clone();
         assert_eq!((&failed[0]["item"], &failed[0]["items"], &failed[1]), (&json!("#1 – #4"), &json!(4), &json!(null)));
+        expect_exit(5, fixture.command("watch r").output());
         for line in ["run retry r", "run skip r"] {
             assert!(expect_exit(1, fixture.command(line).output()).1.contains("run reset r"));
         }
@@ -102,44 +102,66 @@ async fn the_library_refuses_a_job_and_leaves_it_unchanged() {
 }
 
 #[test]
-fn a_different_command_gets_one_warning() {
+fn the_items_of_a_different_command_count_only_if_a_label_accepts_them() {
     let fixture = Fixture::with_job("--ids 0..3");
-    let warnings = |command| {
-        let (_, err) = expect_exit(0, fixture.command(&format!("work r -j 3 -- {command}")).output());
-        err.lines().filter(|line| line.contains("different command") && line.ends_with(": echo gzip {}")).count()
-    };
-    assert_eq!(["echo gzip {}", "echo gzip {}", "gzip {}"].map(warnings), [0, 0, 1]);
+    let work = |code, line: &str| expect_exit(code, fixture.command(&format!("work r -j 3 {line}")).output());
+    // A command that has finished nothing does not count.
+    work(5, "--no-retry 1 -- false");
+    fixture.node.json("run retry r");
+    work(5, "--no-retry 1 -- test {} = 0");
+    fixture.node.json("run retry r");
+
+    let (out, err) = work(5, "-- echo");
+    assert!(out.is_empty() && err.contains("a different command has finished items of r: test (hash "), "{out}{err}");
+    let (_, flags) = err.trim().split_once("add ").unwrap();
+    assert_eq!(work(0, &format!("--label new {flags} -- echo")).0.lines().count(), 2);
+    work(0, &format!("{flags} --label new -- true"));
+    work(5, "-- test {} = 0");
+
+    fixture.node.json("run reset r");
+    work(0, "--label new -- echo");
+    work(0, "--label new -- true");
+    work(5, "--label newer -- echo");
 }
 
 #[test]
-fn a_worker_is_warned_of_a_later_one_with_a_different_command() {
+fn different_commands_that_start_together_both_fail() {
     let fixture = Fixture::with_job("--ids 0..2");
     let first = fixture.worker("", "echo $$ > pids; until [ -e go ]; do sleep 0.05; done").spawn().unwrap();
     fixture.pids(1);
     let second = fixture.worker("", "touch go").output();
     for ended in [second, first.wait_with_output()] {
-        let (_, err) = expect_exit(0, ended);
-        assert_eq!(err.matches("different command").count(), 1, "{err}");
+        assert!(expect_exit(5, ended).1.contains("different command"));
+    }
+}
+
+#[tokio::test]
+async fn a_different_command_can_continue_a_job_of_version_0_7_but_not_succeed_without_work() {
+    for (end_of_first, code) in [("1", 0), ("2", 5)] {
+        let fixture = Fixture::with_job("--ids 0..2");
+        let client = client(&fixture);
+        let guard = claim(&client).await;
+        if end_of_first == "1" {
+            guard.split_residual(client.op_id(), end_of_first.into()).await.unwrap();
+        }
+        let token = br#"{"crashes":0,"completed":true,"usage":{"command":"a","hash":1,"started_ms":1,"updated_ms":1}}"#;
+        guard.complete(client.op_id(), Some(Cursor { key: b"0".into(), token: token.into() })).await.unwrap();
+        assert!(expect_exit(code, fixture.command("work r -- true").output()).1.contains("different command"));
     }
 }
 
 #[test]
-fn the_stored_command_is_short_and_hides_probable_secrets() {
-    let usage = |words: &[&str]| Usage::new(&words.iter().map(Into::into).collect::<Vec<_>>());
-    for (words, stored) in [
-        (&["./tokenize", "keys/{}", "a b"][..], "./tokenize keys/{} 'a b'"),
-        (&["load", "--api-key", "x y", "--password=x y", "{}"], "load --api-key *** --password=*** {}"),
-        (&["psql", "postgres://ann:x@y@db/app"], "psql postgres://***@db/app"),
-        (&["curl", "-H", "Authorization: Bearer x"], "curl -H Authorization:***"),
-        (&["sh", "-c", "cd a\nPGPASSWORD=x psql"], "sh -c 'cd a PGPASSWORD=***'"),
-        (&["sh", "-c", "load --token x"], "sh -c 'load --token ***'"),
-    ] {
-        assert_eq!(usage(words).command, stored);
-    }
-    let long = "ä".repeat(50_000);
-    let [one, other] = [usage(&[&long, "1"]), usage(&[&long, "2"])];
-    assert!(one.command.len() <= 200 && one.command == other.command && one.hash != other.hash);
-    assert_ne!(usage(&["a", "b"]).hash, usage(&["ab"]).hash);
+fn the_cluster_stores_no_argument_and_no_secret_from_stderr() {
+    let fixture = Fixture::with_job("--ids 0..1");
+    let mut worker = fixture.worker("--no-retry 1", r#"echo "$DB_PASSWORD was refused in $PWD" >&2; exit 1"#);
+    worker.args(["-pZq7w", "{}"]).env("DB_PASSWORD", "Zq7w-2").env("PWD", fixture.folder.path());
+    assert!(expect_exit(5, worker.output()).1.contains("Zq7w-2 was refused"));
+
+    assert_eq!(fixture.node.json("run progress r")["command"], json!("sh"));
+    let line = format!("*** was refused in {}", fixture.folder.path().display());
+    assert_eq!(fixture.node.json("run failed r")["failed"][0]["stderr"], json!([line]));
+    let shards = fixture.node.json("shard list r").to_string();
+    assert!(!shards.contains("Zq7w") && !shards.contains("5a713777"), "{shards}");
 }
 
 #[test]
@@ -157,7 +179,7 @@ fn progress_shows_the_running_item_with_the_fence_that_its_command_sees() {
         "{item}"
     );
     let out = fixture.node.ctl("run progress r").out;
-    for text in ["\ncommand   sh -c 'echo $GOSSIP_FENCE", "\nstarted   2", "\n41 ", fixture.file("fence").trim()] {
+    for text in ["\ncommand   sh\nhash      ", "\nstarted   2", "\n41 ", fixture.file("fence").trim()] {
         assert!(out.contains(text), "{text}: {out}");
     }
     fixture.write("go", "");

@@ -123,7 +123,10 @@ fn a_limit_bounds_the_commands_and_zero_pauses() {
     assert!(!fixture.folder.path().join("overlap").exists());
     fixture.node.json("run cancel r --reason enough");
     assert!(expect_exit(5, worker.wait_with_output()).1.contains("r was cancelled: enough"));
-    assert_eq!(fixture.node.ctl("wait r").code, 5);
+    assert_eq!(
+        ["wait r", "watch r", "run retry r", "run skip r"].map(|line| fixture.node.ctl(line).code),
+        [5, 5, 1, 1]
+    );
 }
 
 #[test]
@@ -161,12 +164,14 @@ fn an_items_fence_rises_with_each_holder_even_after_a_split() {
         let fence = fixture.node.json("acquire r s0 --worker w")["fence"].clone();
         fixture.node.json(&format!("release r s0 --worker w --fence {fence}"));
     }
-    let mut first =
-        fixture.worker("--lease 2s", "echo $GOSSIP_FENCE >> before; [ $1 = 0 ] || sleep 600").spawn().unwrap();
+    let mut first = fixture
+        .worker("--label l --lease 2s", "echo $GOSSIP_FENCE >> before; [ $1 = 0 ] || sleep 600")
+        .spawn()
+        .unwrap();
     until("two items have started", || fixture.file("before").lines().count() == 2);
     first.kill().unwrap();
     first.wait().unwrap();
-    let (after, _) = expect_exit(0, fixture.worker("-j 4", "echo $GOSSIP_FENCE").output());
+    let (after, _) = expect_exit(0, fixture.worker("--label l -j 4", "echo $GOSSIP_FENCE").output());
     let fences = |text: &str| text.lines().map(|line| line.parse().unwrap()).collect::<Vec<u64>>();
     assert!(fences(&fixture.file("before")).iter().max() < fences(&after).iter().min(), "{after}");
 }

@@ -123,7 +123,7 @@ fn watch_and_a_dry_run_speak_of_items() {
     lines.sort_unstable();
     assert_eq!(lines, ["follow 'b c'", "follow a"]);
     fixture.node.json("run cancel r");
-    assert_eq!(expect_exit(0, fixture.command("watch r").output()).0, "r cancelled: a pool of 2 items\n");
+    assert_eq!(expect_exit(5, fixture.command("watch r").output()).0, "r cancelled: a pool of 2 items\n");
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn an_older_cluster_refuses_and_changes_nothing() {
 fn a_job_that_is_refused_halfway_says_how_to_continue() {
     let fixture = Fixture::empty();
     let mut random = fastrand::Rng::with_seed(1);
-    let mut line = || (0..15_000).map(|_| random.u8(b' '..)).chain(*b"\n").collect::<Vec<_>>();
+    let mut line = || (0..15_000).map(|_| random.u8(b' '..=b'~')).chain(*b"\n").collect::<Vec<_>>();
     fixture.write("list", (0..70).flat_map(|_| line()).collect::<Vec<_>>());
     fixture.node.json("quota set default --shards 65");
     let (_, err) = expect_exit(1, fixture.command("run create r --lines list").output());

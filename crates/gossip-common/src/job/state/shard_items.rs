@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::{ItemFailure, Running, ShardState, Unfinished};
+use super::{ItemFailure, Running, ShardState, Unfinished, Usage};
 use crate::format::number;
 use crate::job::Job;
 
@@ -37,6 +37,11 @@ impl ShardItems {
     /// The number of items that have run.
     pub fn done(&self) -> u64 {
         self.all.end.saturating_sub(self.all.start).saturating_sub(self.unfinished.count())
+    }
+
+    /// The command that has finished items of the shard, if any are finished.
+    pub fn finisher(&self) -> Option<&Usage> {
+        self.state.usage.as_ref().filter(|_| self.done() > 0)
     }
 
     /// The batch that `holder` of the shard's lease has last recorded as running.

@@ -8,15 +8,10 @@ use sha2::{Digest, Sha256};
 
 use crate::format::shortened;
 
-/// Every checkpoint includes the command.
+/// Every checkpoint includes the name of the command.
 const MAX_COMMAND_BYTES: usize = 200;
 
-/// A flag, variable or header whose name contains one of these probably has a secret value.
-const SECRET_NAMES: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "auth", "credential"];
-
 const MAX_NOTE_BYTES: usize = 64;
-
-const HIDDEN: &str = "***";
 
 /// The end of the year 9999, beyond which a time cannot be formatted.
 const LATEST_MS: u64 = 253_402_300_799_000;
@@ -24,9 +19,9 @@ const LATEST_MS: u64 = 253_402_300_799_000;
 /// The last use of one shard. Times are in milliseconds since 1970, on the workers' clocks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// The start of the command, without probable secrets.
+    /// The label, or else the program. Versions up to 0.7 also stored the arguments, which may contain a password.
     pub command: String,
-    /// A hash of the whole command. It is short, so that it reveals little about a secret.
+    /// A hash of the label, or else of the whole command. It is short, so that it reveals little about a secret.
     pub hash: u32,
     /// When the first worker took the shard.
     pub started_ms: u64,
@@ -37,6 +32,10 @@ pub struct Usage {
     /// Details of the command that workers do not compare. Versions up to 0.4 ignore them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// Whether the items that it has finished keep other commands from continuing the job.
+    /// Versions up to 0.7 let different commands share a job, and do not set it.
+    #[serde(default)]
+    pub exclusive: bool,
 }
 
 /// Where a worker puts the output of its items.
@@ -49,23 +48,34 @@ pub enum Destination {
 }
 
 impl Usage {
-    /// The use of `command` from now on.
-    pub fn new(command: &[OsString]) -> Usage {
-        let mut hash = Sha256::new();
-        for word in command {
-            hash.update(word.as_encoded_bytes());
-            hash.update([0]);
-        }
-        let hash = hash.finalize();
+    /// A use from now on.
+    pub fn new(name: &str, hash: u32) -> Usage {
         let now = unix_ms();
         Usage {
-            command: shortened(&without_secrets(command), MAX_COMMAND_BYTES),
-            hash: u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]),
+            command: shortened(name, MAX_COMMAND_BYTES),
+            hash,
             started_ms: now,
             updated_ms: now,
             results: None,
             note: None,
+            exclusive: true,
         }
+    }
+
+    /// The hash of a command's words, or of a label as one word.
+    pub fn hash_of(words: &[OsString]) -> u32 {
+        let mut hash = Sha256::new();
+        for word in words {
+            hash.update(word.as_encoded_bytes());
+            hash.update([0]);
+        }
+        let hash = hash.finalize();
+        u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]])
+    }
+
+    /// The hash as users see it, and as they give it to `--label`.
+    pub fn hash_text(&self) -> String {
+        format!("{:08x}", self.hash)
     }
 
     pub fn with_note(self, note: Option<&str>) -> Usage {
@@ -120,48 +130,4 @@ impl Timeline {
 /// The current time in milliseconds since 1970.
 pub fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
-}
-
-fn without_secrets(command: &[OsString]) -> String {
-    let mut words = Vec::new();
-    let mut is_secret = false;
-    for word in command {
-        let word = without_user_info(&word.to_string_lossy()).replace(char::is_control, " ");
-        let shown = match secret_value(&word) {
-            _ if is_secret => HIDDEN.into(),
-            Some(start) => format!("{}{HIDDEN}", &word[..start]),
-            None => word.clone(),
-        };
-        is_secret = word.starts_with('-') && word.chars().all(is_in_name) && is_secret_name(&word);
-        words.push(if shown.is_empty() || shown.contains(' ') { format!("'{shown}'") } else { shown });
-    }
-    words.join(" ")
-}
-
-fn is_in_name(c: char) -> bool {
-    c.is_ascii_alphanumeric() || c == '_' || c == '-'
-}
-
-fn is_secret_name(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    SECRET_NAMES.iter().any(|secret| name.contains(secret))
-}
-
-/// Where a secret value starts in an argument. Its end is unknown, so the rest of the argument is hidden.
-fn secret_value(word: &str) -> Option<usize> {
-    let mut end = 0;
-    word.split_inclusive(|c| !is_in_name(c)).find_map(|name| {
-        end += name.len();
-        let has_value = name.ends_with(['=', ':', '"']) || (name.starts_with('-') && name.ends_with(' '));
-        (has_value && is_secret_name(name)).then_some(end)
-    })
-}
-
-/// Hides the user and the password of each URL.
-fn without_user_info(word: &str) -> String {
-    let hide = |(index, rest): (usize, &str)| {
-        let url = rest.split(char::is_whitespace).next().unwrap_or(rest);
-        url.rfind('@').filter(|_| index > 0).map_or_else(|| rest.into(), |at| format!("{HIDDEN}{}", &rest[at..]))
-    };
-    word.split("://").enumerate().map(hide).collect::<Vec<String>>().join("://")
 }

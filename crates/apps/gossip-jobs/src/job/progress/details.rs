@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossip_client::{ShardStatus, ShardSummary};
 use gossip_common::format::{count, number};
-use gossip_common::job::{CauseGroup, Causes, ShardItems, Timeline, item_numbers, unix_ms};
+use gossip_common::job::{CauseGroup, Causes, ShardItems, Timeline, Usage, item_numbers, unix_ms};
 use gossip_ctl::show::{self, Report, printable};
 use serde_json::{Value, json};
 
@@ -21,6 +21,8 @@ const MAX_NAME_CHARS: usize = 48;
 #[derive(Debug, Default)]
 pub(super) struct Details {
     timeline: Timeline,
+    /// One record of each command that has finished items.
+    pub(super) finishers: Vec<Usage>,
     running: Vec<RunningItem>,
     causes: Causes,
 }
@@ -40,6 +42,12 @@ impl Details {
     pub(super) fn add(&mut self, summary: &ShardSummary, items: &ShardItems, clock: u64) {
         let shard = &summary.shard;
         self.timeline.add(items.state.usage.as_ref());
+        if let Some(finisher) = items.finisher() {
+            match self.finishers.iter_mut().find(|known| known.hash == finisher.hash) {
+                Some(known) => known.exclusive |= finisher.exclusive,
+                None => self.finishers.push(finisher.clone()),
+            }
+        }
         if shard.status == ShardStatus::Parked {
             items
                 .failures()
@@ -69,8 +77,9 @@ impl Details {
         let mut parts = Vec::new();
         if let Some(((usage, started), duration)) = usage.zip(self.timeline.started()).zip(duration) {
             parts.push(format!(
-                "command   {}\nstarted   {started}\nduration  {}",
+                "command   {}\nhash      {}\nstarted   {started}\nduration  {}",
                 printable(&usage.command),
+                usage.hash_text(),
                 rounded(duration)
             ));
         }
@@ -83,7 +92,9 @@ impl Details {
             parts.push(format!("\n{}", cause_table(&groups)));
         }
 
+        let finisher = |usage: &Usage| json!({ "command": usage.command, "hash": usage.hash_text() });
         let json = json!({
+            "finished_by": self.finishers.iter().map(finisher).collect::<Value>(),
             "command": usage.map(|usage| &usage.command), "started_ms": usage.map(|usage| usage.started_ms),
             "label_note": usage.and_then(|usage| usage.note.as_ref()),
             "duration_ms": duration.map(|duration| duration.as_millis() as u64),

@@ -1,7 +1,5 @@
 //! Chooses a job worker's next shard.
 
-mod other_command;
-
 use std::time::Instant;
 
 use gossip_client::{Consistency, Error, LeaseGuard, ShardStatus, ShardSummary};
@@ -18,7 +16,6 @@ const PROBE_AFTER: u32 = 2;
 /// stopping.
 pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Option<LeaseGuard>, Error> {
     let preferred = async {
-        other_command::check_at_start(cx).await;
         match ready.or_else(|| cx.health.take_ready()) {
             Some(shard) => cx.worker.try_acquire(&shard).await,
             None if cx.health.streak() >= PROBE_AFTER => probe(cx).await,
@@ -31,10 +28,6 @@ pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Opti
         _ => cx.worker.claim().await?,
     };
     cx.health.record_claim(started.elapsed());
-
-    if guard.is_none() && cx.worker.shutdown.signal().is_none() {
-        other_command::check_at_end(cx).await;
-    }
     Ok(guard)
 }
 

@@ -13,6 +13,7 @@ use gossip_ctl::show::printable;
 use tokio::time::{Instant, sleep};
 
 use super::context::Context;
+use super::identity;
 use super::items::Items;
 use crate::job::unsplit::Unsplit;
 
@@ -92,9 +93,7 @@ impl<'a> ShardLease<'a> {
     ) -> Self {
         let is_contiguous = matches!(&unfinished.todo[..], [items] if cx.job.key(items.end) == guard.range().end);
         let destination = cx.output.results().map_or(Destination::Printed, |writer| writer.destination);
-        let usage = Usage::new(cx.worker.args.identity())
-            .with_note(cx.worker.args.label_note.as_deref())
-            .following(history.usage.as_ref(), destination);
+        let usage = identity::usage(&cx.worker.args).following(history.usage.as_ref(), destination);
         ShardLease {
             cx,
             guard,

@@ -3,7 +3,8 @@
 pub(super) mod placeholders;
 
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
+
+use super::arguments::is_one_of;
 
 const POSIX_SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"];
 const OTHER_SHELLS: [&str; 4] = ["fish", "csh", "tcsh", "pwsh"];
@@ -24,8 +25,10 @@ pub(super) struct Shell {
 impl Shell {
     pub(super) fn find(command: &[OsString]) -> Option<Shell> {
         let mut words = command.iter().enumerate();
-        let (_, shell) = words.find(|(_, word)| is_one_of(word, &POSIX_SHELLS) || is_one_of(word, &OTHER_SHELLS))?;
-        let is_posix = is_one_of(shell, &POSIX_SHELLS);
+        let (_, shell) = words.find(|(_, word)| {
+            is_one_of(word.as_encoded_bytes(), &POSIX_SHELLS) || is_one_of(word.as_encoded_bytes(), &OTHER_SHELLS)
+        })?;
+        let is_posix = is_one_of(shell.as_encoded_bytes(), &POSIX_SHELLS);
         let mut is_inline = false;
         while let Some((operand, word)) = words.next() {
             match word.as_encoded_bytes() {
@@ -45,10 +48,6 @@ impl Shell {
     }
 }
 
-fn is_one_of(program: &OsStr, names: &[&str]) -> bool {
-    Path::new(program).file_name().is_some_and(|file| names.iter().any(|name| file == *name))
-}
-
 /// The text of the POSIX shell script that the command runs, from `-c` or from a file.
 pub(super) fn script_text(command: &[OsString]) -> Option<String> {
     match Shell::find(command) {
@@ -59,7 +58,7 @@ pub(super) fn script_text(command: &[OsString]) -> Option<String> {
             // A program without a slash is not the file of that name in the current directory.
             let text = read(command.first().filter(|program| program.as_encoded_bytes().contains(&b'/'))?)?;
             let interpreter = text.lines().next()?.strip_prefix("#!")?;
-            interpreter.split_whitespace().any(|word| is_one_of(word.as_ref(), &POSIX_SHELLS)).then_some(text)
+            interpreter.split_whitespace().any(|word| is_one_of(word.as_bytes(), &POSIX_SHELLS)).then_some(text)
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Fills the placeholders in the command of a job or a pool.
 
 pub(in crate::work) mod mistakes;
+mod places;
 mod syntax;
 
 use std::ffi::OsString;
@@ -9,8 +10,9 @@ use std::os::unix::ffi::OsStringExt;
 
 use gossip_common::job::Kind;
 
+use super::arguments;
 pub(in crate::work) use super::items::Items;
-use super::shell::placeholders::{self, Context};
+use super::shell::placeholders::Place;
 use super::shell::{self, Shell};
 use crate::work::environment::{SLOT, Variables};
 use crate::work::messages::Invocation;
@@ -19,16 +21,13 @@ use syntax::{Token, Value};
 /// More items than this do not fit into a command line.
 const MAX_ARGUMENTS: u64 = 100_000;
 
-const UNSAFE_ITEM: &str =
-    "the item has special characters, and the script would parse this {} as code; use \"$GOSSIP_ITEM\" or \"$1\" there";
-
 #[derive(Debug)]
 pub(in crate::work) struct Template {
     words: Vec<Vec<Token>>,
     /// The index of the argument that a shell will run as a script.
     script: Option<usize>,
-    /// The context of each [`Token::Value`] in that word.
-    contexts: Vec<Context>,
+    /// For each word, the place of each [`Token::Value`] in it.
+    places: Vec<Vec<Place>>,
     kind: Kind,
     batch: u64,
 }
@@ -38,11 +37,8 @@ impl Template {
     pub(in crate::work) fn new(command: &[OsString], kind: Kind, batch: u64) -> Result<Template, String> {
         let words: Vec<_> = command.iter().map(|word| syntax::tokens(word.as_encoded_bytes(), kind)).collect();
         let shell = Shell::find(command).filter(|shell| shell.is_inline);
-        let contexts = match shell {
-            Some(Shell { operand, is_posix: true, .. }) => placeholders::contexts(&outline(&words[operand])),
-            _ => Vec::new(),
-        };
-        let mut template = Template { words, script: shell.map(|shell| shell.operand), contexts, kind, batch };
+        let mut template =
+            Template { words, script: shell.map(|shell| shell.operand), places: Vec::new(), kind, batch };
         let ignores_items = |script: String| shell::reads_only_some_arguments(&script, shell.is_some());
         let is_range = kind == Kind::Uuids || (!kind.is_list() && batch > 1);
         let has_range = template.has(&Token::From) && template.has(&Token::To);
@@ -50,6 +46,7 @@ impl Template {
         if !is_range && !has_bound && template.values().next().is_none() {
             template.words.push(vec![Token::Value(Value::ITEM)]);
         }
+        template.places = places::find(&template.words, shell);
         let first = template.values().next();
         let has_item = first.is_some();
         let is_embedded = template.words.iter().any(|word| word.len() > 1 && has_value(word));
@@ -104,7 +101,7 @@ impl Template {
         self.words.iter().take(1).flatten().any(|token| !matches!(token, Token::Text(_)))
     }
 
-    /// Fails if a shell would execute part of the item, or if the item lacks a column.
+    /// Fails if the item would act as code or as an option, or if the item lacks a column.
     pub(in crate::work) fn expand(
         &self,
         items: &Items,
@@ -135,31 +132,37 @@ impl Template {
         let end = (!self.kind.is_list()).then(|| read(positions.end, None)).transpose()?;
 
         let mut command = Vec::new();
+        let mut values = Vec::new();
         for (index, word) in self.words.iter().enumerate() {
+            let mut places = (1..).zip(&self.places[index]);
+            let mut substitute = |value: &Value, position, (number, place): (usize, &Place)| {
+                let text = text(value, position)?;
+                if place.may_be_option && arguments::looks_like_option(text.as_encoded_bytes()) {
+                    return Err(unsafe_option(value));
+                }
+                let is_item = *value == Value::ITEM;
+                let variable = if is_item { "GOSSIP_ITEM".into() } else { format!("GOSSIP_VALUE_{number}") };
+                let bytes = place.context.reference(&text, &variable).ok_or_else(|| unsafe_code(value))?;
+                if !is_item && self.script == Some(index) {
+                    values.push((variable, Some(text)));
+                }
+                Ok(bytes)
+            };
+            let mut next_place = || places.next().expect("each value has a place");
+
             if let [Token::Value(value)] = &word[..] {
+                let place = next_place();
                 for position in positions.clone() {
-                    command.push(text(value, position)?);
+                    command.push(OsString::from_vec(substitute(value, position, place)?));
                 }
                 continue;
             }
 
             let mut bytes = Vec::new();
-            let mut contexts = (1..).zip(self.contexts.iter().copied());
             for token in word {
                 match token {
                     Token::Text(text) => bytes.extend(text),
-                    Token::Value(value) if self.script == Some(index) => {
-                        let (number, context) = contexts.next().unwrap_or((0, Context::Code));
-                        let text = text(value, positions.start)?;
-                        if *value == Value::ITEM {
-                            bytes.extend(context.reference(&text, "GOSSIP_ITEM").ok_or(UNSAFE_ITEM)?);
-                        } else {
-                            let variable = format!("GOSSIP_VALUE_{number}");
-                            bytes.extend(context.reference(&text, &variable).ok_or_else(|| unsafe_value(value))?);
-                            variables.push((variable, Some(text)));
-                        }
-                    }
-                    Token::Value(value) => bytes.extend(text(value, positions.start)?.into_vec()),
+                    Token::Value(value) => bytes.extend(substitute(value, positions.start, next_place())?),
                     Token::From => bytes.extend(first.as_encoded_bytes()),
                     Token::To => bytes.extend(end.as_deref().unwrap_or_default().as_encoded_bytes()),
                     Token::Number => bytes.extend((positions.start + 1).to_string().bytes()),
@@ -172,6 +175,7 @@ impl Template {
             command.push(OsString::from_vec(bytes));
         }
 
+        variables.extend(values);
         variables.push(("GOSSIP_ITEM".into(), (self.batch == 1 && self.kind != Kind::Uuids).then(|| first.clone())));
         variables.push(("GOSSIP_FROM".into(), end.is_some().then_some(first)));
         variables.push(("GOSSIP_TO".into(), end));
@@ -183,21 +187,18 @@ fn has_value(word: &[Token]) -> bool {
     word.iter().any(|token| token.value().is_some())
 }
 
-fn unsafe_value(value: &Value) -> String {
+fn unsafe_code(value: &Value) -> String {
     format!(
-        "{value} has special characters, and the script would parse it as code; \
-         pass it as an argument: sh -c '… \"$1\" …' sh {value}"
+        "{value} has special characters, and would be parsed as code here. Pass it as an argument of its own, \
+         as in sh -c '… \"$1\" …' sh {value}, or to ssh on stdin"
     )
 }
 
-/// The script with `{}` for each value, and nowhere else. The other placeholders never have special characters.
-fn outline(script: &[Token]) -> Vec<u8> {
-    let part = |token: &Token| match token {
-        Token::Text(text) => String::from_utf8_lossy(text).replace("{}", "{_}"),
-        Token::Value(_) => "{}".into(),
-        Token::From | Token::To | Token::Number | Token::Slot => "0".into(),
-    };
-    script.iter().map(part).collect::<String>().into_bytes()
+fn unsafe_option(value: &Value) -> String {
+    format!(
+        "{value} starts with a dash, and would act as an option. Write -- before it, or ./{value} for a file, \
+         or pass it on unchecked: sh -c '… \"$1\" …' sh {value}"
+    )
 }
 
 #[cfg(test)]
@@ -222,6 +223,79 @@ mod tests {
         assert_eq!(expand("fill --range={from}..{to} ${from}", 5), "fill --range=10..15 ${from}");
         assert_eq!(expand("echo ${#} {#} {{}} {{{}}} {{x}} {a:{}}", 1), "echo ${#} 1 {} {{}} {{x}} {a:10}");
         assert_eq!(expand("rm {} -v", 3), "rm 10 11 12 -v");
+    }
+
+    /// The arguments of `command` are separated by `|`.
+    fn fill(command: &str, item: &str) -> Result<Invocation, String> {
+        let command: Vec<_> = command.split('|').map(OsString::from).collect();
+        Template::new(&command, Kind::Lines, 1).unwrap().expand_item(item.as_bytes(), Vec::new())
+    }
+
+    #[test]
+    fn an_item_is_refused_where_a_program_would_parse_it() {
+        for command in [
+            "sqlite3|db|DELETE FROM users WHERE name = '{}'",
+            "sqlite3|db|DELETE FROM users WHERE id = {}",
+            "python3|-c|print({/})",
+            "curl|-d|{\"name\":\"{}\"}",
+            "ssh|archive|gzip",
+            "sshpass|-e|/usr/bin/ssh|-p|22|archive|gzip -- {.}.txt",
+            "ssh|archive|sh|-c|gzip {}",
+            "fish|-c|gzip {}",
+        ] {
+            assert!(fill(command, "x' OR \"$(a)\"").unwrap_err().contains("parsed as code"), "{command}");
+            assert!(fill(command, "Přerov/a-1.txt").is_ok(), "{command}");
+        }
+        for command in ["sqlite3|db|SELECT 1 WHERE a LIKE '%{}%'", "ssh|archive|gzip 'in/{}'"] {
+            assert!(fill(command, "Lee, Ann (2)").is_ok(), "{command}");
+        }
+        for command in ["sqlite3|db|SELECT 'a' WHERE id = {} AND b = 'c'", "ssh|archive|gzip {}", "node|-e|'a'+{}+'b'"]
+        {
+            assert!(fill(command, "1 OR true").is_err(), "{command}");
+        }
+    }
+
+    #[test]
+    fn any_name_is_passed_where_it_is_only_text() {
+        let item = "it's \"ä\" (1) & $x";
+        for command in [
+            "cp|--|a|Ann's photos/{}",
+            "convert|a|Copy of {} (small).png",
+            "load|--title={}",
+            "echo|item = {}",
+            "grep|-r|ssh|{}",
+            "rsync|-e|ssh|-a|in|archive:{}",
+            "python3|-c|print('x')|{}",
+            "sh|-c|{}",
+        ] {
+            let filled = fill(command, item).unwrap().command.join("|".as_ref());
+            assert_eq!(filled, *command.replace("{}", item));
+        }
+    }
+
+    #[test]
+    fn an_item_is_refused_where_it_would_be_an_option() {
+        for (command, item) in [
+            ("sha256sum", "--version"),
+            ("sha256sum|{}", "-"),
+            ("rm|{}|--", "-inf"),
+            ("touch|{/.}.png", "in/-b.jpg"),
+            ("sh|-c|rm -- a; LANG=C gzip \"{}\" > out", "-1rf"),
+        ] {
+            assert!(fill(command, item).unwrap_err().contains("Write -- before it"), "{command}");
+        }
+        for command in [
+            "cp|--|a|{}",
+            "rm|./{}",
+            "printf|%s|{}",
+            "sh|-c|./load \"$1\"|sh|{}",
+            "sh|-c|if [ -f {} ]; then f={}; gzip < {} > {}.gz; rm -- {}; fi",
+        ] {
+            assert!(fill(command, "-b").is_ok(), "{command}");
+        }
+        for number in ["-5", "-0.25", "-.5", "-1,5", "-2e-3"] {
+            assert!(fill("plot|{}", number).is_ok(), "{number}");
+        }
     }
 
     #[test]

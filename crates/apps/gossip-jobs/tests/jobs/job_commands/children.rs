@@ -37,7 +37,7 @@ fn work_whose_child_was_killed_is_not_done() {
         expect_exit(5, fixture.command("wait r").output());
         assert!(fixture.node.ctl("run failed r").out.contains("stalled"));
         fixture.node.json("run cancel r");
-        worker.wait_with_output().unwrap();
+        expect_exit(5, worker.wait_with_output());
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) const ECHO: &str = r#"answer '"ok":true,"output":"'$item'\n"'"#;
 #[test]
 fn one_command_answers_all_requests_and_its_prints_are_no_results() {
     let fixture = Fixture::empty();
-    fixture.write("list", b"a \"b\"\nc\nm\xfcller\nd\n");
+    fixture.write("list", b"a \"b\"\0c\0m\xfcller\0d\0");
     expect_exit(0, fixture.command("run create r --lines list").output());
     let body = r#"printf '%s\n' "$line" >> requests; echo '{"id":1,"ok":false}'; answer '"ok":true,"output":"x"'"#;
     let (out, err) = expect_exit(0, server(&fixture, "--batch 2", body).output());

@@ -27,13 +27,13 @@ fn files(fixture: &Fixture) -> Vec<PathBuf> {
 fn results_are_printed_once_in_input_order_after_a_crash() {
     let fixture = Fixture::with_job("--ids 0..60");
     let script = r#"printf '%s\n' "$@"; [ $1 -lt 30 ] || { echo $$ > pids; sleep 600; }"#;
-    let mut first = fixture.worker("--results out --lease 2s --batch 5", script).arg("{}").spawn().unwrap();
+    let mut first = fixture.worker("--results out --label l --lease 2s --batch 5", script).arg("{}").spawn().unwrap();
     fixture.pids(1);
     signal(&first, Signal::SIGKILL);
     first.wait().unwrap();
     assert!(results(&fixture, 5).1.contains("Unfinished"));
 
-    let (out, _) = expect_exit(0, server(&fixture, "--results out -j 3", ECHO).output());
+    let (out, _) = expect_exit(0, server(&fixture, "--results out --label l -j 3", ECHO).output());
     assert_eq!((out, results(&fixture, 0).0, files(&fixture).len()), (String::new(), lines(0..60), 2));
 }
 
@@ -122,11 +122,11 @@ fn workers_with_their_own_folders_succeed_but_a_deleted_folder_fails() {
     let fixture = Fixture::empty();
     fixture.write("list", lines(0..8));
     expect_exit(0, fixture.command("run create r --lines list").output());
-    expect_exit(5, fixture.worker("--results first --no-retry 9", "[ $1 -lt 3 ] || exit 9").output());
+    expect_exit(5, fixture.worker("--label l --results first --no-retry 9", "[ $1 -lt 3 ] || exit 9").output());
     fixture.node.json("run retry r");
-    let (_, err) = expect_exit(0, fixture.worker("--results out", "echo $1").output());
+    let (_, err) = expect_exit(0, fixture.worker("--label l --results out", "echo $1").output());
     assert!(err.contains("out has 5 of the results"), "{err}");
-    expect_exit(5, fixture.worker("--results out --shared-results", "echo $1").output());
+    expect_exit(5, fixture.worker("--label l --results out --shared-results", "echo $1").output());
     results(&fixture, 5);
 
     expect_exit(0, fixture.command("run reset r").output());
@@ -141,9 +141,9 @@ fn a_worker_reports_missing_results_and_only_those_items_run_again() {
     let fixture = Fixture::empty();
     fixture.write("list", lines(0..8));
     expect_exit(0, fixture.command("run create r --lines list").output());
-    expect_exit(5, fixture.worker("--no-retry 9", "case $1 in 0|3|4|7) ;; *) exit 9;; esac").output());
+    expect_exit(5, fixture.worker("--label l --no-retry 9", "case $1 in 0|3|4|7) ;; *) exit 9;; esac").output());
     fixture.node.json("run retry r");
-    let (_, err) = expect_exit(5, fixture.worker("--results out", "echo $1").output());
+    let (_, err) = expect_exit(5, fixture.worker("--label l --results out", "echo $1").output());
     assert!(err.contains("no result for 4 of 8 items") && err.contains("--keep-results out"), "{err}");
 
     expect_exit(254, fixture.command("run reset r --keep-results mistyped").output());
@@ -153,7 +153,8 @@ fn a_worker_reports_missing_results_and_only_those_items_run_again() {
         assert_eq!(out, "r: 4 items to run again\n");
         fixture.node.json(&format!("run limit r {limit}"));
     }
-    expect_exit(0, fixture.worker("--results out", "echo $1 | tee -a again").output());
+    expect_exit(5, fixture.worker("--results out", "echo another").output());
+    expect_exit(0, fixture.worker("--label l --results out", "echo $1 | tee -a again").output());
     assert_eq!(sorted_numbers(&fixture.file("again")), [0, 3, 4, 7]);
     assert_eq!(results(&fixture, 0).0, lines(0..8));
 }
@@ -161,19 +162,24 @@ fn a_worker_reports_missing_results_and_only_those_items_run_again() {
 #[test]
 fn without_the_run_the_folder_has_the_results_of_the_last_job() {
     let fixture = Fixture::with_job("--ids 0..3");
-    let work = |code, script| expect_exit(code, fixture.worker("--results out --no-retry 9", script).output());
+    let work =
+        |code, script| expect_exit(code, fixture.worker("--label l --results out --no-retry 9", script).output());
     work(5, "[ $1 != 1 ] || exit 9; echo $1");
     fixture.node.json("run skip r");
     work(0, "true");
     fixture.node.json("run delete r");
     assert_eq!(results(&fixture, 0).0, lines([0, 2]));
     expect_exit(1, fixture.command("--tenant other run results r --results out").output());
+    fixture.node.json("run create r.reset");
+    assert!(results(&fixture, 1).1.contains("reset of r is not finished"));
 
     fixture.node.json("run create r --ids 0..3");
     work(5, "[ $1 != 2 ] || exit 9; echo 1$1");
     let mut read = fixture.command("--timeout 200ms run results r --results out");
     drop(fixture.node);
-    let (out, err) = expect_exit(5, read.output());
+    let (out, err) = expect_exit(3, read.output());
+    assert!(out.is_empty() && err.contains("--offline"), "{out}{err}");
+    let (out, err) = expect_exit(5, read.arg("--offline").output());
     assert!(out == lines([10, 11]) && err.contains("no result for 1 of 3 items"), "{out}{err}");
 }
 

@@ -33,7 +33,7 @@ fn the_forms_that_spreadsheets_save_give_the_same_items() {
         ("", "# Date: May 1, 2024\nfile;size\nä.jpg;1,5\nb;2\n".as_bytes(), "line 1 is above the header"),
         ("", ",file,size\n0,ä.jpg,\"1,5\"\n1,b,2\n".as_bytes(), "columns: {1} {file} {size}"),
         ("", "file;size\nä.jpg;1,5\n\u{feff}file;size\nb;2\n".as_bytes(), "repeated 1 time, first on line 3"),
-        ("", b"file;size\n\xe4.jpg;1,5\nb;2\n", "Windows-1252"),
+        ("--encoding windows-1252", b"file;size\n\xe4.jpg;1,5\nb;2\n", "2 items"),
         ("", &utf16, "2 items"),
         ("--encoding macintosh", b"file;size\n\x8a.jpg;1,5\nb;2\n", "2 items"),
         ("--header-line 3", "\"by;me\nx;1\nfile;size\nä.jpg;1,5\nb;2\n".as_bytes(), "2 items"),
@@ -42,6 +42,17 @@ fn the_forms_that_spreadsheets_save_give_the_same_items() {
         let (created, items) = read(&fixture, run, &format!("{flags} --csv"), content, "{file} {size}");
         assert_eq!(items, ["ä.jpg|1,5", "b|2"], "case {run}");
         assert!(created.contains(part), "case {run}: {created}");
+    }
+}
+
+#[test]
+fn every_kind_of_list_takes_an_encoding() {
+    let fixture = Fixture::empty();
+    let cases: [(&str, &[u8]); 3] =
+        [("--lines", b"P\xf8erov\n"), ("--pool --lines", b"P\xf8erov\n"), ("--jsonl", b"[\"P\xf8erov\"]\n")];
+    for (run, (flag, content)) in cases.into_iter().enumerate() {
+        let (_, items) = read(&fixture, run, &format!("--encoding windows-1250 {flag}"), content, "{}");
+        assert!(items[0].contains("Přerov"), "{items:?}");
     }
 }
 
@@ -104,7 +115,7 @@ fn an_items_fields_are_its_columns_or_its_value() {
 #[test]
 fn an_ambiguous_or_damaged_file_is_refused_with_its_cause() {
     let fixture = Fixture::empty();
-    let cases: [(&str, &[u8], &str); 33] = [
+    let cases: [(&str, &[u8], &str); 34] = [
         ("--csv", b"a\tb\n1\t\"Go.\n2\tNow.\"\n", "--quoting none"),
         ("--csv", b"tool,\nsaw,\naxe,blunt\nfile,\n", "line 1 (\"tool\") or line 3"),
         ("--csv", b"tool name,\nhand saw,blunt\nwood axe,\n", "--header-line"),
@@ -129,7 +140,8 @@ fn an_ambiguous_or_damaged_file_is_refused_with_its_cause() {
         ("--csv", b"a,b\n-,kg\nx,1\ny,2\n", "second header or units"),
         ("--csv", b"a,b\nx,1\nTotal,1\n", "totals"),
         ("--csv", b"a,a\nx,y\n", "two columns named \"a\""),
-        ("--csv", b"a,b\n\xcc\xee\xf1\xea\xe2\xe0,1\n", "line 2 is not valid UTF-8"),
+        ("--csv", b"a,b\nP\xf8erov,1\n", "line 2 is not valid UTF-8"),
+        ("--lines", b"P\xf8erov\n", "--encoding, such as windows-1252"),
         ("--csv", b"a,b\n\xc3\xa4,1\n\xe4,2\n", "line 3 is not valid UTF-8"),
         ("--csv", b"a,b\nx\0,1\n", "line 2 has a NUL"),
         ("--csv", b"PK\x03\x04", "workbook"),

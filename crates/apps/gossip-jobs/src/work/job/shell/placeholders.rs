@@ -7,6 +7,8 @@
 use std::ffi::OsStr;
 use std::mem::take;
 
+use crate::work::job::arguments;
+
 /// Built-in commands that evaluate their arguments as code, arithmetic or array subscripts.
 const EVALUATING: [&str; 6] = ["eval", "trap", "let", "alias", "unset", "mapfile"];
 /// With these operators, `[[` evaluates its operands.
@@ -15,9 +17,27 @@ const EVALUATING_TESTS: [&str; 7] = ["-eq", "-ne", "-lt", "-le", "-gt", "-ge", "
 const PREFIXES: [&str; 12] =
     ["if", "then", "elif", "else", "while", "until", "do", "!", "{", "time", "command", "builtin"];
 
-/// The context of one `{}`.
+/// How one `{}` is parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::work::job) struct Place {
+    pub(in crate::work::job) context: Context,
+    /// It starts an argument that can be an option.
+    pub(in crate::work::job) may_be_option: bool,
+}
+
+impl From<Context> for Place {
+    fn from(context: Context) -> Self {
+        Place { context, may_be_option: false }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::work::job) enum Context {
+    /// An argument that is only text for its program.
+    Text,
+    /// A quoted name in the language of another program.
+    Name,
+    /// This and the next two are in the script of a POSIX shell.
     Unquoted,
     DoubleQuoted,
     SingleQuoted,
@@ -28,26 +48,28 @@ pub(in crate::work::job) enum Context {
 impl Context {
     /// The text to substitute for `value`, which is also in `variable`. Returns `None` if it cannot be passed safely.
     pub(in crate::work::job) fn reference(self, value: &OsStr, variable: &str) -> Option<Vec<u8>> {
-        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"_-./:@%+".contains(byte);
+        let value = value.as_encoded_bytes();
+        let is_safe = |byte: &u8| arguments::is_plain(byte) || (self == Context::Name && b" ,()".contains(byte));
         // Without quotes, an empty value would not be an argument.
         let vanishes = value.is_empty() && self == Context::Unquoted;
-        if value.as_encoded_bytes().iter().all(is_plain) && !vanishes {
-            return Some(value.as_encoded_bytes().to_vec());
+        if value.iter().all(is_safe) && !vanishes {
+            return Some(value.to_vec());
         }
         // With `?`, the script fails if a wrapper such as `sudo` has dropped the variable.
         let reference = match self {
+            Context::Text => return Some(value.to_vec()),
             Context::Unquoted => format!("\"${{{variable}?}}\""),
             Context::DoubleQuoted => format!("${{{variable}?}}"),
             Context::SingleQuoted => format!("'\"${{{variable}?}}\"'"),
-            Context::Code => return None,
+            Context::Name | Context::Code => return None,
         };
         Some(reference.into_bytes())
     }
 }
 
-/// The context of each `{}` in a POSIX shell script, in order.
-pub(in crate::work::job) fn contexts(script: &[u8]) -> Vec<Context> {
-    let mut lexer = Lexer { contexts: Vec::new(), current: Command::default(), outer: Vec::new() };
+/// The place of each `{}` in a POSIX shell script, in order.
+pub(in crate::work::job) fn places(script: &[u8]) -> Vec<Place> {
+    let mut lexer = Lexer { places: Vec::new(), current: Command::default(), outer: Vec::new() };
     let mut has_here_document = false;
     let mut rest = script;
     while !rest.is_empty() {
@@ -62,8 +84,8 @@ pub(in crate::work::job) fn contexts(script: &[u8]) -> Vec<Context> {
         lexer.close();
         lexer.end_command();
     }
-    lexer.contexts.resize(count(script), Context::Code);
-    lexer.contexts
+    lexer.places.resize(count(script), Context::Code.into());
+    lexer.places
 }
 
 fn count(text: &[u8]) -> usize {
@@ -89,10 +111,14 @@ struct Word {
     /// The word's text, without quotes, substitutions and placeholders.
     text: Vec<u8>,
     placeholders: Vec<usize>,
+    /// The placeholder that starts the word.
+    leading: Option<usize>,
+    /// It follows `<` or `>`, so the program does not get it.
+    is_redirection: bool,
 }
 
 struct Lexer {
-    contexts: Vec<Context>,
+    places: Vec<Place>,
     current: Command,
     outer: Vec<Command>,
 }
@@ -117,7 +143,7 @@ impl Lexer {
             (Some(b'\''), [byte, ..]) => self.current.word.text.push(*byte),
             (_, [b'\\' | b'$', b'{', b'}', ..]) => {
                 // The preceding byte would change the meaning of a quote or a dollar sign.
-                self.contexts.push(Context::Code);
+                self.places.push(Context::Code.into());
                 return 3;
             }
             (None, [b'\\', b'\n', ..]) => return 2,
@@ -135,14 +161,15 @@ impl Lexer {
             (None, [quote @ (b'\'' | b'"'), ..]) => self.current.quote = Some(*quote),
             (None, [b'#', ..]) if self.is_between_words() && !self.current.is_expression => {
                 let length = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
-                self.contexts.extend(vec![Context::Unquoted; count(&rest[..length])]);
+                self.places.extend(vec![Place::from(Context::Unquoted); count(&rest[..length])]);
                 return length;
             }
             (None, [b'<', b'<', b'<', ..]) => {
-                self.end_word();
+                self.start_redirection();
                 return 3;
             }
-            (None, [b' ' | b'\t' | b'<' | b'>', ..]) => self.end_word(),
+            (None, [b'<' | b'>', ..]) => self.start_redirection(),
+            (None, [b' ' | b'\t', ..]) => self.end_word(),
             (None, [b'&' | b'|', ..]) if self.is_in_test() => self.end_word(),
             (None, [b'\n' | b';' | b'&' | b'|' | b')', ..]) => self.end_command(),
             (_, [byte, ..]) => self.current.word.text.push(*byte),
@@ -164,14 +191,23 @@ impl Lexer {
     fn placeholder(&mut self) {
         let text = &self.current.word.text;
         let is_subscript = text.iter().rposition(|byte| *byte == b'[') > text.iter().rposition(|byte| *byte == b']');
-        self.current.word.placeholders.push(self.contexts.len());
-        self.contexts.push(match self.current.quote {
+        if self.is_between_words() {
+            self.current.word.leading = Some(self.places.len());
+        }
+        self.current.word.placeholders.push(self.places.len());
+        let context = match self.current.quote {
             _ if self.current.is_expression => Context::Code,
             Some(b'"') => Context::DoubleQuoted,
             Some(_) => Context::SingleQuoted,
             None if is_subscript => Context::Code,
             None => Context::Unquoted,
-        });
+        };
+        self.places.push(context.into());
+    }
+
+    fn start_redirection(&mut self) {
+        self.end_word();
+        self.current.word.is_redirection = true;
     }
 
     fn open(&mut self, opener: u8, is_expression: bool) {
@@ -205,17 +241,26 @@ impl Lexer {
         self.end_word();
         let words = take(&mut self.current.words);
         let is_any = |word: &Word, names: &[&str]| names.iter().any(|name| name.as_bytes() == word.text);
-        let name = words.iter().find(|word| !is_any(word, &PREFIXES) && !word.text.contains(&b'='));
+        let name_index = words.iter().take_while(|word| is_any(word, &PREFIXES) || word.text.contains(&b'=')).count();
+        let name = words.get(name_index);
         let is_named = |names: &[&str]| name.is_some_and(|name| is_any(name, names));
         let has_word = |names: &[&str]| words.iter().any(|word| is_any(word, names));
         let evaluates = is_named(&EVALUATING)
             || (is_named(&["[["]) && has_word(&EVALUATING_TESTS))
             || (is_named(&["declare", "typeset", "local"]) && has_word(&["-i", "-n", "-a", "-A"]));
-        for word in &words {
+        let is_printing = is_named(&arguments::PRINTING);
+        let texts: Vec<&[u8]> = words.iter().map(|word| &word.text[..]).collect();
+        for (index, word) in words.iter().enumerate() {
+            let preceding = texts.get(name_index..index).unwrap_or_default();
             // One argument with several words is a script for most programs, such as a nested shell or `psql -c`.
             let is_phrase = word.text.iter().any(|byte| b" \t\n;|&<>(".contains(byte));
-            if evaluates || (is_phrase && name.is_some() && !is_named(&["echo", "printf"])) {
-                word.placeholders.iter().for_each(|index| self.contexts[*index] = Context::Code);
+            let is_script = (is_phrase || arguments::has_quotes(&word.text)) && name.is_some() && !is_printing;
+            let is_remote = !word.is_redirection && arguments::is_remote(preceding);
+            if evaluates || is_script || is_remote {
+                word.placeholders.iter().for_each(|index| self.places[*index].context = Context::Code);
+            }
+            if !word.is_redirection && arguments::accepts_option(preceding) {
+                word.leading.iter().for_each(|index| self.places[*index].may_be_option = true);
             }
             self.current.earlier.extend(&word.placeholders);
         }
@@ -231,8 +276,8 @@ mod tests {
     fn fill(script: &str) -> Option<String> {
         let mut parts = script.split("{}");
         let mut filled = parts.next()?.to_string();
-        for (context, part) in contexts(script.as_bytes()).into_iter().zip(parts) {
-            filled += std::str::from_utf8(&context.reference(ITEM.as_ref(), "GOSSIP_ITEM")?).unwrap();
+        for (place, part) in places(script.as_bytes()).into_iter().zip(parts) {
+            filled += std::str::from_utf8(&place.context.reference(ITEM.as_ref(), "GOSSIP_ITEM")?).unwrap();
             filled += part;
         }
         Some(filled)
@@ -255,6 +300,8 @@ mod tests {
             "[[ -n x && \"{}\" -eq 1 ]]",
             "declare -i n={}",
             "echo \\{}",
+            "timeout 9 ssh -n archive gzip {}",
+            "curl -d '{\"name\":\"{}\"}'",
         ] {
             assert_eq!(fill(script), None, "{script}");
         }
@@ -271,6 +318,7 @@ mod tests {
             "printf %s \"`printf %s {}`\"",
             "# it's {}\n: \\' \"'\" '\"' ${#} $((1 << 2)); printf %s {}",
             "sh -c 'printf %s \"$1\"' sh {}",
+            "printf %s {} || ssh archive cat < {}",
             "eval :; trap : EXIT; echo \"start {}\" >/dev/null; printf %s {}",
             "f={}; cat >/dev/null <<E; printf %s {}\n$f\nE",
             "[[ {} != x ]] && [ 1 -eq 1 ] && case {} in a*) printf %s \"$(cat <<< {})\" ;; esac",
@@ -288,12 +336,12 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..50_000 {
             let script: String = (0..random.usize(..12)).map(|_| pieces[random.usize(..pieces.len())]).collect();
-            let mut lexer = Lexer { contexts: Vec::new(), current: Command::default(), outer: Vec::new() };
+            let mut lexer = Lexer { places: Vec::new(), current: Command::default(), outer: Vec::new() };
             let mut rest = script.as_bytes();
             while !rest.is_empty() {
                 rest = &rest[lexer.step(rest)..];
             }
-            assert_eq!(lexer.contexts.len(), script.matches("{}").count(), "{script}");
+            assert_eq!(lexer.places.len(), script.matches("{}").count(), "{script}");
         }
     }
 }

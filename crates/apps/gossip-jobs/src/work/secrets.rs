@@ -1,0 +1,118 @@
+//! Hides secrets in text that the cluster stores, such as the last lines of a failed command's stderr.
+
+use std::cmp::Reverse;
+use std::sync::LazyLock;
+
+/// A flag, variable or header has a secret value if a part of its name ends with one of these.
+const SECRET_NAMES: [&str; 14] = [
+    "pass",
+    "passwd",
+    "password",
+    "passphrase",
+    "pwd",
+    "secret",
+    "token",
+    "key",
+    "auth",
+    "authorization",
+    "cookie",
+    "credential",
+    "credentials",
+    "webhook",
+];
+
+/// The shell's variables for directories.
+const DIRECTORIES: [&str; 2] = ["PWD", "OLDPWD"];
+
+/// A shorter value, such as `1` or `no`, occurs in most messages.
+const MIN_VALUE_BYTES: usize = 4;
+
+const HIDDEN: &str = "***";
+
+/// The lines of the secret variables that commands inherit. One may contain another, so the longest comes first.
+static SECRET_VALUES: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let mut values = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if is_secret_name(&name) && !DIRECTORIES.contains(&&*name) {
+            values.extend(value.to_string_lossy().lines().map(|line| line.trim().to_owned()));
+        }
+    }
+    values.retain(|value| value.len() >= MIN_VALUE_BYTES);
+    values.sort_by_key(|value| Reverse(value.len()));
+    values
+});
+
+/// Hides the values of secret variables, all of a URL but its host, and what follows a secret name.
+pub(super) fn hide(line: &str) -> String {
+    let line = SECRET_VALUES.iter().fold(line.to_owned(), |line, value| line.replace(value, HIDDEN));
+    let line: String = line.split_inclusive(char::is_whitespace).map(with_host_only).collect();
+    match named_secret(&line) {
+        // The end of the value is unknown.
+        Some(start) => format!("{}{HIDDEN}", &line[..start]),
+        None => line,
+    }
+}
+
+/// The path can be a secret too, as that of a webhook is.
+fn with_host_only(word: &str) -> String {
+    let Some((scheme, rest)) = word.split_once("://") else { return word.into() };
+    let url = rest.trim_end();
+    let space = &rest[url.len()..];
+    let (user, location) = match url.rsplit_once('@') {
+        Some((_, location)) => (format!("{HIDDEN}@"), location),
+        None => (String::new(), url),
+    };
+    match location.split_once(['/', '?', '#']) {
+        Some((host, path)) if !path.is_empty() => format!("{scheme}://{user}{host}/{HIDDEN}{space}"),
+        _ => format!("{scheme}://{user}{location}{space}"),
+    }
+}
+
+/// Where the value starts in `password=…`, `"token": …` or `--api-key …`.
+fn named_secret(line: &str) -> Option<usize> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+    let mut rest = line;
+    while !rest.is_empty() {
+        let (name, after) = rest.split_at(rest.find(|c| !is_in_name(c)).unwrap_or(rest.len()));
+        let separator = after.trim_start_matches(['"', '\'', '\\', ']', ' ', '\t']);
+        let value = separator.strip_prefix(['=', ':']).or(name.starts_with('-').then_some(separator));
+        if let Some(value) = value.filter(|value| !value.is_empty() && is_secret_name(name)) {
+            return Some(line.len() - value.trim_start().len());
+        }
+        rest = after.trim_start_matches(|c| !is_in_name(c));
+    }
+    None
+}
+
+fn is_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let mut parts = name.split(|c: char| !c.is_ascii_alphabetic());
+    parts.any(|part| SECRET_NAMES.iter().any(|secret| part.ends_with(secret)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_and_named_values_are_hidden() {
+        for (line, stored) in [
+            ("no route to postgres://ann:x@y/z@db:5432 now", "no route to postgres://***@db:5432 now"),
+            ("404 for https://hooks.example.org/T0/x: gone", "404 for https://hooks.example.org/*** gone"),
+            ("+ PGPASSWORD=x y psql", "+ PGPASSWORD=***"),
+            ("> Authorization: Bearer x", "> Authorization: ***"),
+            (r#"bad body {"user": "ä", "accessToken" : "x"}"#, r#"bad body {"user": "ä", "accessToken" : ***"#),
+            ("usage: load --api-key x", "usage: load --api-key ***"),
+        ] {
+            assert_eq!(hide(line), stored);
+        }
+    }
+
+    #[test]
+    fn a_message_about_a_secret_stays() {
+        for line in ["KeyError: 'name'", "password authentication failed: no user", "Password:", "see http://db/"] {
+            assert_eq!(hide(line), line);
+        }
+    }
+}
