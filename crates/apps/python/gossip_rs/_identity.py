@@ -2,70 +2,35 @@
 
 import functools
 import re
-import sys
 import zlib
 from types import CodeType, FunctionType, MethodType
-from typing import Any, NamedTuple
+from typing import Any
 lazy import ast
 lazy import inspect
 lazy import tokenize
 
+from . import _constants
 from ._objects import bound_to, is_a, used_by
-from ._plain import are_scalars
 
-_LABEL = re.compile(r"(\w*)-([0-9a-f]{8})(?:/([\w.]+)/([\w.]*))?")
-_DECLARED = "version"
-
-
-class Label(NamedTuple):
-    """Identifies a function. Workers compare the first two fields, and the other two are stored as a note."""
-
-    name: str
-    checksum: str
-    """Of the code and its bound values, or of the declared version."""
-    scheme: str
-    """The version of Python, or `_DECLARED`. `code` is comparable only within one scheme."""
-    code: str
-    """A checksum of the code alone, or the start of the declared version."""
-
-    def __str__(self) -> str:
-        return f"{self.name}-{self.checksum}/{self.scheme}/{self.code}"
-
-    def flags(self) -> list[str]:
-        return [f"--label={self.name}-{self.checksum}", f"--label-note={self.scheme}/{self.code}"]
-
-    def matches(self, command: str) -> bool:
-        return command.partition("/")[0] == f"{self.name}-{self.checksum}"
-
-    def other_cause(self, command: str) -> str | None:
-        """Why the same function may have stored a command that does not match. None if it is a different function."""
-        match = _LABEL.fullmatch(command)
-        stored = Label(*match.groups("")) if match else None
-        if stored is None or stored.name != self.name:
-            return None
-        if _DECLARED in (self.scheme, stored.scheme):
-            return None if self.scheme == stored.scheme else "only one of them has version="
-        if not stored.scheme:
-            has_bound_values = self.checksum != self.code
-            return "its code or its bound values differ" if has_bound_values else None
-        if stored.code == self.code:
-            return "its bound values differ"
-        return "the version of Python differs" if stored.scheme != self.scheme else None
+# How `gossipctl` shows the hash of a label or a command.
+_HASH = re.compile(r"\b[0-9a-f]{8}\b")
 
 
-def label(function: Any, setup: Any, version: str | None) -> Label:
+def labels(function: Any, setup: Any, version: str | None) -> list[str]:
+    """The values for `--label`. The first is stored, and the items that any of them has finished are accepted."""
     name = re.sub(r"\W", "", getattr(function, "__name__", type(function).__name__))[:40]
     if version is not None:
-        return Label(name, _checksum([version]), _DECLARED, re.sub(r"[^A-Za-z0-9.]", "_", version)[:40])
+        return [f"{name}-{_checksum([version])}", *_HASH.findall(version)]
     found = [*parts(function), *parts(setup)]
-    checksum = _checksum([_describe(part, with_values=True) for part in found])
-    code = _checksum([_describe(part, with_values=False) for part in found])
-    return Label(name, checksum, f"python{sys.version_info.major}.{sys.version_info.minor}", code)
+    code = [_describe(part) for part in found]
+    constants = [_constants.describe(part) for part in found if type(part) is FunctionType]
+    # Versions up to 0.7 have stored the checksum of the code alone.
+    return [f"{name}-{_checksum([*code, 'constants', *constants])}", f"{name}-{_checksum(code)}"]
 
 
 def is_unknown(command: str) -> bool:
     """Version 0.3 stored the command of its proxy instead of a label."""
-    return not command or " -I -S " in command
+    return " -I -S " in command
 
 
 def _checksum(texts: list[str]) -> str:
@@ -106,18 +71,13 @@ def _undecorated(value: Any) -> Any:
     return value
 
 
-def _describe(part: Any, with_values: bool) -> str:
+def _describe(part: Any) -> str:
     if is_a(part, functools.partial):
-        return _constants([*part.args, *part.keywords, *part.keywords.values()] if with_values else [])
+        return _constants.describe_values([*part.args, *part.keywords, *part.keywords.values()])
     if type(part) is FunctionType:
         code = _source(part.__code__) or _instructions(part.__code__)
-        return code + _constants(bound_to(part) if with_values else [])
+        return code + _constants.describe_values(bound_to(part))
     return str(getattr(part, "__name__", type(part).__name__))
-
-
-def _constants(values: list[Any]) -> str:
-    """Other values may change while the function stays the same, as a cache does."""
-    return repr([value for value in values if are_scalars(value if type(value) is tuple else [value])])
 
 
 def _source(code: CodeType) -> str | None:

@@ -91,25 +91,26 @@ class Job:
             self, function, setup, batch is not None, flags, processes, start, reseed, version
         )
 
-    def results(self, *, partial: bool = False, string_keys: bool = False) -> list[Any]:
+    def results(self, *, partial: bool = False, string_keys: bool = False, offline: bool = False) -> list[Any]:
         """The return value for each item, in input order. An array becomes a list, and a skipped item has None.
 
         Raises `Incomplete` if any other result is missing. With `partial`, such an item has None too. With
-        `string_keys`, the keys of dictionaries become strings, as in JSON.
+        `string_keys`, the keys of dictionaries become strings, as in JSON. With `offline`, only the folder is read, so
+        results that a reset has discarded may be returned.
         """
         convert_keys: _records.ConvertKeys = _plain.with_string_keys if string_keys else dict
-        with self._open_results(partial) as (total, stream):
+        with self._open_results(partial, offline) as (total, stream):
             values: list[Any] = [None] * total
             for position, batch in _batches(stream, arrays=False, convert_keys=convert_keys):
                 values[position : position + len(batch)] = batch
         return values
 
-    def iter_results(self, *, partial: bool = False) -> Iterator[tuple[int, Any]]:
+    def iter_results(self, *, partial: bool = False, offline: bool = False) -> Iterator[tuple[int, Any]]:
         """Yields the position and the value of each stored result, in input order. An array is a NumPy array.
 
         After the last one, raises `Incomplete` as `results` does, unless `partial` is set.
         """
-        with self._open_results(partial) as (_, stream):
+        with self._open_results(partial, offline) as (_, stream):
             for position, batch in _batches(stream, arrays=True):
                 yield from enumerate(batch, position)
 
@@ -152,9 +153,10 @@ class Job:
         return self._results
 
     @contextlib.contextmanager
-    def _open_results(self, partial: bool) -> Iterator[tuple[int, IO[bytes]]]:
+    def _open_results(self, partial: bool, offline: bool = False) -> Iterator[tuple[int, IO[bytes]]]:
         """Gives the number of items and the stream of their results."""
-        arguments = ["run", "results", "--raw", f"--results={self._results_folder()}", "--", self.name]
+        flags = ["--offline"] if offline else []
+        arguments = ["run", "results", "--raw", *flags, f"--results={self._results_folder()}", "--", self.name]
         try:
             with _program.stream(self._endpoints, [*self._cluster_flags(), *arguments]) as stream:
                 yield int(stream.readline() or 0), stream
@@ -237,42 +239,42 @@ class Worker[Function: Callable[..., Any]]:
         """Works until the job has ended, together with any other machines.
 
         Raises `Incomplete` unless every item is done or skipped, and has its result if the job stores results. Raises
-        `Error` if a different function has done all items.
+        `Error` if a different function or version has finished items.
         """
         job = self.job
         stores_results = job._results is not None
         handler = Handler(
             self.function, self._setup, job._defined("kind"), self._is_batch, stores_results, self._reseed
         )
-        label = _identity.label(self.function, self._setup, self._version)
-        arguments = ["work", job.name, "--persistent", *label.flags(), *self._flags]
+        labels = _identity.labels(self.function, self._setup, self._version)
+        labels += [other["hash"] for other in self._finishers() if _identity.is_unknown(other["command"])]
+        arguments = ["work", job.name, "--persistent", *[f"--label={label}" for label in labels], *self._flags]
+        if self._version is not None:
+            arguments.append(f"--label-note=version/{self._version}")
         if stores_results:
             arguments.append("--shared-results")
+
         pool = Pool(handler, self._processes, self._start)
         code = pool.run([*_program.command(job._endpoints), *job._cluster_flags(), *arguments])
+        if code == _program.UNFINISHED and not pool.has_started_any:
+            self._check_finishers(labels)
         if code != 0:
             raise self._failure(code)
-        if not pool.has_started_any:
-            self._check_finished_by(label)
 
-    def _last_command(self) -> str:
-        progress = self.job._call(["run", "progress", "--", self.job.name])
-        return "/".join(progress[key] for key in ("command", "label_note") if progress.get(key))
+    def _finishers(self) -> list[dict[str, str]]:
+        """The `command` or label, and the `hash`, of each worker that has finished items."""
+        finishers: list[dict[str, str]] = self.job._call(["run", "progress", "--", self.job.name])["finished_by"]
+        return finishers
 
-    def _check_finished_by(self, label: _identity.Label) -> None:
-        last = self._last_command()
-        if _identity.is_unknown(last) or label.matches(last):
-            return
-        cause = label.other_cause(last)
-        if cause is None:
+    def _check_finishers(self, labels: list[str]) -> None:
+        finishers = self._finishers()
+        others = [other["command"] for other in finishers if {other["command"], other["hash"]}.isdisjoint(labels)]
+        if others:
+            hashes = " ".join(finisher["hash"] for finisher in finishers)
             raise Error(
-                f"{label} ran nothing, because a different function has finished {self.job.name}: {last}. "
-                "Use Job.reset() to run all items again, or another name for the job"
+                f"{labels[0]} ran nothing, because a different function has finished items of {self.job.name}: "
+                f'{", ".join(others)}. Job.reset() makes all items run again. To accept them, use version="{hashes}"'
             )
-        print_warning(
-            f"{label.name} ran nothing, and may not be the function that has finished {self.job.name}: {cause}. "
-            "If that changes the results, use Job.reset(). To decide this yourself, give new jobs' workers version="
-        )
 
     def _failure(self, code: int) -> Error:
         job = self.job

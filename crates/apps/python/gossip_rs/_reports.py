@@ -1,6 +1,7 @@
 """The messages from a worker process to the process that called `run()`. Each is one datagram: a kind, then text."""
 
 import os
+import re
 import signal
 from typing import NoReturn
 lazy import traceback
@@ -40,3 +41,8 @@ class Reporter:
 def describe_exception() -> str:
     """The traceback of the exception that is being handled, as valid Unicode."""
     return traceback.format_exc().encode(errors="backslashreplace").decode()
+
+
+def describe_failure() -> str:
+    """Like `describe_exception`, for the cluster to store. It has no source text, which may contain a password."""
+    return re.sub(r'(?m)^(([ |]+)File ".*\n)(?:\2  .*\n)+', r"\1", describe_exception())

@@ -124,7 +124,7 @@ class Server:
             if isinstance(error, WrongShape) and len(request["items"]) > 1:
                 first = request["items"][0]
                 self._reporter.stop(f"the work has stopped at item {first!r:.200}: {error}", _reports.REFUSED)
-            answer.update(ok=False, error=_reports.describe_exception(), retry=not isinstance(error, NoRetry))
+            answer.update(ok=False, error=_reports.describe_failure(), retry=not isinstance(error, NoRetry))
         _task = None
         self._check(not answer["ok"])
         if isinstance(output, bytes):

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conftest import Method
+from conftest import Method, script_environment
 
 import gossip_rs
 
@@ -179,78 +179,126 @@ def test_a_returned_future_is_awaited() -> None:
     assert sorted(lines("finished")) == ["0", "1", "2"]
 
 
-def test_only_a_different_function_that_runs_nothing_raises(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_items_of_a_different_function_count_only_if_its_version_accepts_them() -> None:
     def scale(factor: int) -> Callable[[int], int]:
         return lambda item: factor * item
 
     job = gossip_rs.Job.create("changed", items=range(3), results="out")
     job.worker()(scale(2)).run()
     job.worker(processes=2, start="spawn")(scale(2)).run()
-    assert "warning" not in capfd.readouterr().err
-    job.worker()(scale(3)).run()
-    assert "its bound values differ" in capfd.readouterr().err
-    others: list[Callable[[int], Any]] = [lambda item: item, str]
+    others: list[Callable[[int], Any]] = [scale(3), lambda item: item, str]
     for other in others:
-        with pytest.raises(gossip_rs.Error, match="different function"):
+        with pytest.raises(gossip_rs.Error, match="different function") as refusal:
             job.worker()(other).run()
+    job.worker(version=str(refusal.value).split('"')[1])(str).run()
     job.reset()
     job.worker()(scale(3)).run()
     assert job.results() == [0, 3, 6]
 
 
-def test_a_version_replaces_the_checksum(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_version_replaces_the_checksum() -> None:
     job = gossip_rs.Job.create("job", items=range(2))
     job.worker(version="key: 1")(lambda item: item).run()
     job.worker(version="key: 1")(lambda item: -item).run()
-    assert "warning" not in capfd.readouterr().err
-    with pytest.raises(gossip_rs.Error, match="different function"):
-        job.worker(version="key: 2")(lambda item: item).run()
-    job.worker()(lambda item: item).run()
-    assert "only one of them has version=" in capfd.readouterr().err
+    for version in ("key: 2", None):
+        with pytest.raises(gossip_rs.Error, match="different function"):
+            job.worker(version=version)(lambda item: item).run()
 
 
-def test_the_label_of_another_release_or_python_is_understood(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_label_of_an_earlier_release_is_understood() -> None:
     def identity(item: int) -> int:
         return item
 
-    def run_after(label: str, *flags: str) -> str:
+    def run_after(label: str) -> None:
         job = gossip_rs.Job.create("job", items=range(1))
         job.reset()
-        subprocess.run(["gossipctl", "work", "job", f"--label={label}", *flags, "--", "true"], check=True)
-        capfd.readouterr()
+        subprocess.run(["gossipctl", "work", "job", f"--label={label}", "--", "true"], check=True)
         job.worker()(identity).run()
-        return capfd.readouterr().err
 
-    # Version 0.4.0 has stored this label.
-    assert "warning" not in run_after("identity-b43bc4a3")
-    assert "version of Python differs" in run_after("identity-00000000", "--label-note=python3.0/00000000")
+    # Versions 0.4 to 0.7 have stored the first label, and 0.3 the command of its proxy.
+    run_after("identity-b43bc4a3")
+    run_after("python3 -I -S proxy.py")
     with pytest.raises(gossip_rs.Error, match="different function"):
         run_after("identity-00000000")
 
 
-def test_an_edited_helper_changes_the_function_and_a_comment_does_not() -> None:
-    def run(name: str, sign: str, tries: int) -> None:
-        Path(name).write_text(f"""
-import gossip_rs
+SCRIPT = """
+import gossip_rs, time
+BASE = 2
+RATES = {"net": BASE}
+RATES["tax"] = 3
+STARTED = time.time()
+UNUSED = 5
+class Settings:
+    offset = 7
 def helper(item):
-    return {sign}item  # {name}
-@gossip_rs.Job.create("job", range(2)).worker(tries={tries})
+    return +item * RATES["net"]  # comment
+if __name__:
+    LIMIT: int = 9
+@gossip_rs.Job.create("job", range(2)).worker(tries=1)
 def work(item):
-    return helper(item)
+    return min(helper(item) + Settings.offset, LIMIT, STARTED)
 work.run()
-""")
-        runpy.run_path(name)
+"""
 
-    run("original.py", "+", 1)
-    run("same.py", "+", 2)
-    with pytest.raises(gossip_rs.Error, match="different function"):
-        run("edited.py", "-", 1)
+
+def test_an_edited_helper_or_constant_changes_the_function_and_other_edits_do_not() -> None:
+    def run(old: str, new: str) -> None:
+        script = Path(f"{old.encode().hex()}.py")
+        script.write_text(SCRIPT.replace(old, new))
+        runpy.run_path(str(script))
+
+    for edit in [("comment", "note"), ("tries=1", "tries=2"), ("UNUSED = 5", "UNUSED = 6")]:
+        run(*edit)
+    for edit in [("+item", "-item"), ("BASE = 2", "BASE = 10"), ("] = 3", "] = 4"), ("= 7", "= 8"), ("= 9", "= 1")]:
+        with pytest.raises(gossip_rs.Error, match="different function"):
+            run(*edit)
+
+
+@pytest.mark.parametrize(
+    "reader", ["import rates as r\nf = lambda x: r.NET", "from rates import NET\nf = lambda x: NET"]
+)
+def test_a_constant_in_a_module_beside_the_script_counts(reader: str) -> None:
+    Path("main.py").write_text(f"{reader}\nimport gossip_rs\ngossip_rs.Job.create('job', range(1)).worker()(f).run()")
+
+    def run(rates: str) -> str:
+        Path("rates.py").write_text(rates)
+        command = [sys.executable, "-B", "main.py"]
+        return subprocess.run(command, env=script_environment(), capture_output=True, text=True, check=False).stderr
+
+    assert "Error" not in run("NET = 2") + run("NET = 2\nTAX = 3")
+    assert "different function" in run("NET = 10")
+
+
+def test_without_a_source_file_a_literal_counts_and_a_computed_value_does_not() -> None:
+    def run(rate: str) -> None:
+        script = f"RATE = {rate}\nSTARTED = time.time()\njob.worker()(lambda item: (RATE, STARTED)).run()"
+        exec(script, {"job": job, "time": time})  # noqa: S102
+
+    job = gossip_rs.Job.create("job", items=range(2))
+    run("2")
+    run("2")
+    for rate in ("10", "2.5", "'2'", "None"):
+        with pytest.raises(gossip_rs.Error, match="different function"):
+            run(rate)
+
+
+def test_a_stored_error_has_no_password() -> None:
+    def connect(user: str, login: str) -> None:
+        raise ConnectionError(f"no route to postgres://{user}:{login}@db")
+
+    job = gossip_rs.Job.create("job", items=["ann"])
+    with pytest.raises(gossip_rs.Incomplete):
+        job.worker(tries=1)(lambda item: connect(item, "Zq7w")).run()
+    stored = "\n".join(job.failed()[0]["stderr"])
+    assert "in <lambda>" in stored and stored.endswith("postgres://***@db") and "Zq7w" not in stored
 
 
 def test_a_deleted_job_frees_its_name_and_leaves_its_results() -> None:
     gossip_rs.Job.create("job", items=["never run"]).delete()
     job = gossip_rs.Job.create("job", items=range(2), results="out")
     job.worker()(str).run()
+    assert gossip_rs.Job("job", results="out").results(offline=True) == ["0", "1"]
     job.delete()
     assert gossip_rs.Job("job", results="out").results() == ["0", "1"]
     with pytest.raises(gossip_rs.Error):
