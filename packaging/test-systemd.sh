@@ -112,10 +112,11 @@ check_proxy() {
 
 check_failed_backup() {
     local old=/var/backups/gossip/daily-2020-01-01T000000Z
-    on n2 "touch --date '8 days ago' $old; mv /etc/gossip/operator.key ."
+    on n2 "touch $old; seq -f /var/backups/gossip/daily-2020-01-0%gT000000Z 2 8 | xargs touch; mv /etc/gossip/operator.key ."
     expect 1 'gossip-backup.service failed' on n2 'systemctl start gossip-backup'
     eventually has_series 'ALERTS{alertname="GossipBackupUnitFailed",instance="n2:9100"}'
     on n2 "test -e $old; mv operator.key /etc/gossip/; systemctl start gossip-backup; test ! -e $old"
+    expect 0 7 on n2 'ls /var/backups/gossip/daily-* | wc -l'
 }
 
 check_damaged_backup() {

@@ -41,8 +41,8 @@ const EXAMPLES: &str = "Examples:
     --join 127.0.0.1:7001,127.0.0.1:7002
 
 Exit codes: 0 stopped by a signal, or removed from the cluster; 2 a flag, a port or the data folder is invalid (nothing \
-was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error; 4 `export \
---strict` wrote the backup, but entries are lost.";
+was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error; 4 `export` \
+wrote the backup, but entries may be lost.";
 
 const IN_FLIGHT_MIB: u32 = 64;
 const COMPARE_INTERVAL_S: u64 = 300;

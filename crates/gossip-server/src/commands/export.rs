@@ -26,7 +26,7 @@ use crate::system::exit::Exit;
 /// # Errors
 /// The folder is in use or has no intact snapshot, or the backup cannot be written. With [`Exit::Incomplete`], the
 /// backup was still written.
-pub fn export(data: &Path, file: &Path, _strict: bool) -> Result<(), Exit> {
+pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
     let is_stdout = file == Path::new("-");
     if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;
 

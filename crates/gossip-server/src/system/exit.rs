@@ -11,7 +11,7 @@ pub enum Exit {
     /// The node cannot continue.
     #[error("{0}")]
     Fatal(String),
-    /// `export --strict` wrote a backup, but could not save all entries.
+    /// `export` wrote a backup, but could not save all entries.
     #[error("{0}")]
     Incomplete(String),
 }

@@ -32,7 +32,7 @@ fn main() -> ExitCode {
         Some(Command::Dev { listen, http_listen, data, insecure }) => {
             dev::run(listen, http_listen, data.as_deref(), insecure)
         }
-        Some(Command::Export { data, file, strict }) => export::export(&data, &file, strict),
+        Some(Command::Export { data, file, .. }) => export::export(&data, &file),
         Some(Command::Restore(args)) => restore::restore(args),
         None => start(cli.node),
     };

@@ -29,7 +29,7 @@ async fn the_page_names_the_running_item_and_groups_failures() {
     let fence = || fs::read_to_string(folder.join("fence")).unwrap_or_default();
     until("the slow item runs", async || fence().ends_with('\n')).await;
     let page = page_with(&pages[0], "/run/default/job", &format!(">{}<", fence().trim())).await;
-    for text in [">&lt;slow&gt;<", "sh -c 'case $1 in", "Started 2", "Running for "] {
+    for text in [">&lt;slow&gt;<", ">sh</pre>", "Started 2", "Running for "] {
         assert!(page.contains(text), "{text}: {page}");
     }
 

@@ -72,6 +72,8 @@
     (doseq [[[worker flags arguments] node] (map vector workers (cycle (reverse nodes)))]
       (start node (str job "-" worker)
              "work" job "--worker" worker
+             ;; The workers' commands differ, so they share a label.
+             "--label" script
              "--lease" "4s" "--tries" 4 "--stall" "1500ms" "--grace" "200ms"
              flags (results-flag test results?)
              (command/words test script) arguments))

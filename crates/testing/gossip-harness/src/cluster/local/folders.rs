@@ -41,7 +41,8 @@ impl Cluster {
         let mut command = Command::new(&self.plan.binary);
         command.arg("export").arg("--data").arg(data).arg("-").stdin(Stdio::null()).kill_on_drop(true);
         let output = command.output().await.with_context(|| format!("exporting {}", data.display()))?;
-        Ok(output.status.success().then_some(output.stdout))
+        // With exit code 4, the export was written, but its log may lack entries.
+        Ok(matches!(output.status.code(), Some(0 | 4)).then_some(output.stdout))
     }
 
     /// Restarts a node on its data with the `newer` build or the older one.

@@ -29,7 +29,8 @@ impl Processes {
         let mutant: Vec<&str> = mutant.flat_map(|mutant| ["--mutant", mutant]).collect();
         let results: Vec<&str> = results.into_iter().flat_map(|folder| ["--results", folder]).collect();
         let workers = WORKERS.map(|(name, flags, arguments)| {
-            let work = ["work", job, "--worker", name];
+            // The workers' commands differ, so they share a label.
+            let work = ["work", job, "--worker", name, "--label", "gossip-job"];
             (name, [&work[..], &WORK_FLAGS, flags, &results, &mutant, &script.command(arguments)].concat())
         });
         let start = |(number, (name, arguments)): (usize, (&str, Vec<&str>))| {
