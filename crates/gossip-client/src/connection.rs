@@ -1,12 +1,14 @@
 //! The connection to one address, and how to find out whether it still works.
 
+use std::collections::BTreeMap;
 use std::error::Error as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -26,8 +28,18 @@ pub(crate) struct Connection {
     pub(crate) pipeline: Pipeline,
     /// When the last probe was answered. It is locked during a probe, so that all calls share one.
     probed: Mutex<Option<Instant>>,
+    /// The monitor for each interval that a call uses.
+    monitors: std::sync::Mutex<BTreeMap<Duration, Weak<Monitor>>>,
     has_responded: AtomicBool,
     pub(crate) last_commit: LastCommit,
+}
+
+/// A task that probes a connection for all calls that wait on it, and ends with the last of them. If each call woke up
+/// for each probe, thousands of waiters would occupy the client's thread.
+#[derive(Debug)]
+struct Monitor {
+    is_silent: watch::Receiver<bool>,
+    _task: JoinSet<()>,
 }
 
 impl Connection {
@@ -37,6 +49,7 @@ impl Connection {
             channel,
             pipeline: Pipeline::new(Handle::current()),
             probed: Mutex::default(),
+            monitors: std::sync::Mutex::default(),
             has_responded: AtomicBool::new(false),
             last_commit: LastCommit::default(),
         }
@@ -87,9 +100,37 @@ impl Connection {
     /// A watch or a queued call may rightly get no response for minutes. A paused node would hold
     /// it until the keepalive closes the connection. That timeout must be long, because it fails
     /// all calls, even those that are merely slow.
-    pub(crate) async fn silence(&self, interval: Duration) {
+    pub(crate) async fn silence(self: &Arc<Self>, interval: Duration) {
         sleep(interval).await;
-        self.unanswered_probe(interval).await;
+        loop {
+            let monitor = self.monitor(interval);
+            // This fails if the monitor's runtime has ended.
+            if monitor.is_silent.clone().wait_for(|is_silent| *is_silent).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// The monitor that is running, or else a new one.
+    fn monitor(self: &Arc<Self>, interval: Duration) -> Arc<Monitor> {
+        let mut monitors = self.monitors.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = monitors.get(&interval).and_then(Weak::upgrade);
+        if let Some(running) = known.filter(|monitor| monitor.is_silent.has_changed().is_ok()) {
+            return running;
+        }
+
+        let (report, is_silent) = watch::channel(false);
+        let connection = Arc::clone(self);
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            connection.unanswered_probe(interval).await;
+            report.send_replace(true);
+        });
+
+        let monitor = Arc::new(Monitor { is_silent, _task: task });
+        monitors.retain(|_, other| other.strong_count() > 0);
+        monitors.insert(interval, Arc::downgrade(&monitor));
+        monitor
     }
 
     /// Describes an attempt that is overdue on this connection.
