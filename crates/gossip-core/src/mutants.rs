@@ -127,7 +127,7 @@ mutants! {
     EntriesJoinedUnfollowed = "entries-joined-unfollowed",
     /// A node campaigns before the snapshot that replaced its log is durable (a node must not crash).
     CampaignsWhileInstalling = "campaigns-while-installing",
-    /// With a short log, an empty learner is promoted to voter (a majority must have the data).
+    /// An empty learner is promoted to voter (a majority must have the data).
     EmptyLearnerVotes = "empty-learner-votes",
     /// A leader that commits its own removal from an earlier term keeps leading (a node must not crash).
     RemovedLeaderStays = "removed-leader-stays",

@@ -32,9 +32,9 @@ pub(super) fn clock_may_fall(planted: Planted) -> bool {
     planted.is(Mutant::LeaseClockRestarts) || planted.is(Mutant::WallClockLease)
 }
 
-/// A learner is promoted to voter only if its log has at least one entry.
-pub(super) fn has_entries(matched: u64, planted: Planted) -> bool {
-    matched > 0 || planted.is(Mutant::EmptyLearnerVotes)
+/// A learner that responds is promoted to voter only if it also has the data.
+pub(super) fn may_vote(has_data: bool, planted: Planted) -> bool {
+    has_data || planted.is(Mutant::EmptyLearnerVotes)
 }
 
 /// A removed leader steps down.

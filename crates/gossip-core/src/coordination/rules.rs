@@ -177,8 +177,9 @@ pub(super) fn claims_in_named_run(planted: Planted) -> bool {
 
 /// A run grants no lease while it has `limit` live ones.
 pub(super) fn is_at_limit(cx: &Context, claims: &Claims, limit: u32) -> bool {
-    let now = if cx.planted.is(Mutant::LimitCountsExpired) { Stamp::default() } else { cx.now };
-    claims.live(now) >= u64::from(limit) + u64::from(cx.planted.is(Mutant::LimitOffByOne))
+    let recorded = || claims.leases_from((Stamp::default(), 0)).count() as u64;
+    let leases = if cx.planted.is(Mutant::LimitCountsExpired) { recorded() } else { claims.live(cx.now) };
+    leases >= u64::from(limit) + u64::from(cx.planted.is(Mutant::LimitOffByOne))
 }
 
 /// Only a Parked shard can be skipped.

@@ -237,14 +237,11 @@ pub(crate) fn inherit_its_own_removal(planted: Planted) {
     net.run_until("replication to the next leader", |net| net.group(successor).status().last_index == asked);
     net.run(Duration::from_millis(10));
     net.crash(old);
-    net.slow_disks.insert(successor, 300);
     net.cut.clear();
     net.start(old);
     order_to_campaign(&mut net, old, successor);
-    // The others must not campaign while the successor stores its vote.
-    net.paused.extend([old, third]);
+    net.slow_disks.insert(successor, 300);
     net.run_until("election of the new leader", |net| net.group(successor).status().role == Role::Leader);
-    net.paused.clear();
     net.run_until("removal of the leader", |net| net.group(successor).is_removed());
     assert_eq!(net.group(successor).status().role, Role::Follower);
     net.run(SECOND * 2);

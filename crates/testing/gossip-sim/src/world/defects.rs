@@ -8,7 +8,7 @@ use gossip_core::starts::Starts;
 use raft::eraftpb::{Message, MessageType};
 
 use super::queue::Nanos;
-use super::request::{Reply, Request};
+use super::request::Reply;
 use super::{Event, World};
 
 /// What goes wrong. Nodes are identified by their index.
