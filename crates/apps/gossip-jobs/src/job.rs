@@ -16,7 +16,9 @@ pub(crate) mod wait;
 
 use std::ops::Range;
 
-use gossip_client::{Client, Consistency, Cursor, Error, RunInfo, ShardInfo, ShardStatus, ShardSummary};
+use gossip_client::{
+    Client, Consistency, Cursor, Error, Reason, RunInfo, RunLoad, ShardInfo, ShardStatus, ShardSummary,
+};
 use gossip_common::job::{Job, ShardState, Timeline, Usage};
 use gossip_ctl::failure::Failure;
 use gossip_ctl::pages;
@@ -27,6 +29,19 @@ use layout::Layout;
 /// The run's job, or `None` if its shards were registered by hand.
 pub(crate) fn of(run: &RunInfo) -> Result<Option<Job>, Failure> {
     Job::decode(&run.metadata).map_err(|error| Failure::Internal(format!("{}: {error}", run.run)))
+}
+
+/// `None` if the run does not exist.
+pub(crate) async fn load(client: &Client, run: &str) -> Result<Option<RunLoad>, Error> {
+    match client.run_load(run, Consistency::Linearizable).await {
+        Err(error) if error.kind() == Reason::RunNotFound => Ok(None),
+        read => read.map(|read| Some(read.value)),
+    }
+}
+
+/// The run that has the job's items during a reset. A name has at most 128 characters.
+pub(crate) fn reset_copy(run: &str) -> String {
+    format!("{run:.122}.reset")
 }
 
 /// The name of the root shard that starts at `position`.

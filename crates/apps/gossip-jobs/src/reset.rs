@@ -22,7 +22,7 @@ use serde_json::json;
 
 use crate::job::blocks::Block;
 use crate::job::progress::Progress;
-use crate::job::{self, create};
+use crate::job::{self, create, load};
 use crate::results;
 
 /// A repeated reset waits this long at most for the lease of an interrupted one.
@@ -43,14 +43,9 @@ struct Plan {
     settings: Settings,
 }
 
-/// The run that has the job's items during a reset. A name has at most 128 characters.
-pub(crate) fn copy_name(run: &str) -> String {
-    format!("{run:.122}.reset")
-}
-
 /// Items with an intact result in the folder `keep_results` stay done.
 pub(crate) async fn reset(client: &Client, run: &str, keep_results: Option<&Path>) -> Result<Report, Failure> {
-    let copy = &copy_name(run);
+    let copy = &job::reset_copy(run);
     let (mut plan, is_resumed) = plan(client, run, copy).await?;
 
     let mut usage = None;
@@ -186,13 +181,6 @@ async fn plan(client: &Client, run: &str, copy: &str) -> Result<(Plan, bool), Fa
 
 fn has_same_items(a: &Job, b: &Job) -> bool {
     (a.kind, a.items, &a.input) == (b.kind, b.items, &b.input)
-}
-
-pub(crate) async fn load(client: &Client, run: &str) -> Result<Option<RunLoad>, Error> {
-    match client.run_load(run, Consistency::Linearizable).await {
-        Err(error) if error.kind() == Reason::RunNotFound => Ok(None),
-        read => read.map(|read| Some(read.value)),
-    }
 }
 
 /// The root shards as they were registered. Fails unless they have every item.

@@ -22,8 +22,8 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 
 use crate::args::Results;
+use crate::job;
 use crate::job::unsplit::Unsplit;
-use crate::{job, reset};
 use description::Description;
 pub(crate) use file::{Origin, ResultWriter, folder};
 use file::{Output, Record};
@@ -132,7 +132,7 @@ async fn open(client: &Client, args: &Results) -> Result<(Expected, Stored), Fai
     let info = match client.get_run(run, Consistency::Linearizable).await {
         Ok(read) => read.value,
         Err(error) if error.kind() == Reason::RunNotFound => {
-            if reset::load(client, &reset::copy_name(run)).await?.is_some() {
+            if job::load(client, &job::reset_copy(run)).await?.is_some() {
                 let message = format!("the reset of {run} is not finished; repeat `{GOSSIPCTL} run reset {run}`");
                 return Err(Error { message, ..error }.into());
             }
