@@ -1,6 +1,7 @@
 //! A node responds while it loads its data folder.
 
 use std::fs;
+use std::io::Write;
 
 use gossip_client::{Consistency, OpId};
 use nix::sys::signal::Signal;
@@ -45,7 +46,12 @@ async fn a_loading_node_reports_its_status_rejects_calls_and_can_be_stopped() {
     let mut updates = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
     assert_eq!(updates.message().await.unwrap().unwrap().status(), ServingStatus::NotServing);
 
-    fs::write(&file, contents).unwrap();
+    // A start reads the file twice, and the second time finds an ordinary one.
+    let mut pipe = fs::File::options().write(true).open(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    fs::write(&file, &contents).unwrap();
+    pipe.write_all(&contents).unwrap();
+    drop(pipe);
     while updates.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
     assert!(!is_loading(&cluster).await);
     assert_eq!(cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap().value.roots, 1);
