@@ -38,7 +38,8 @@ pub(super) fn accepts_option(words: &[&[u8]]) -> bool {
         [] => false,
         [program, ..] if is_one_of(program, &WITHOUT_OPTIONS) => false,
         [program, _, ..] if is_one_of(program, &WITHOUT_LATER_OPTIONS) => false,
-        _ => !words.iter().any(|word| *word == b"--"),
+        // Any other word after `--` may begin another program's command, as in `env -- rm {}`.
+        _ => words.iter().rfind(|word| !word.windows(2).any(|pair| pair == b"{}")).is_none_or(|word| *word != b"--"),
     }
 }
 
@@ -57,7 +58,14 @@ pub(super) fn has_quotes(argument: &[u8]) -> bool {
 /// Whether a value after this text is an operand, as in `print({})` or `WHERE id = {}`, but not in `--name={}`.
 pub(super) fn is_operand(before: &[u8]) -> bool {
     let text = before.trim_ascii_end();
-    text.ends_with(b"(") || (text.ends_with(b"=") && before.iter().any(u8::is_ascii_whitespace))
+    let is_in_parentheses = text.iter().rfind(|byte| b"()".contains(byte)) == Some(&b'(');
+    let is_compared = text.last().is_some_and(|byte| b"=<>".contains(byte));
+    is_in_parentheses || (is_compared && before.iter().any(u8::is_ascii_whitespace))
+}
+
+/// Whether an argument is a command of several words, as in `su -c 'gzip {}'`, but not in `gzip -c logs/{}`.
+pub(super) fn is_command(words: &[&[u8]], argument: &[u8]) -> bool {
+    words.last().is_some_and(|option| *option == b"-c") && argument.iter().any(u8::is_ascii_whitespace)
 }
 
 /// Whether a value between these texts is inside one quoted name, as in `'{}'` or `"photos/{}.png"`.

@@ -189,15 +189,15 @@ fn has_value(word: &[Token]) -> bool {
 
 fn unsafe_code(value: &Value) -> String {
     format!(
-        "{value} has special characters, and would be parsed as code here. Pass it as an argument of its own, \
-         as in sh -c '… \"$1\" …' sh {value}, or to ssh on stdin"
+        "{value} has special characters, and would be parsed as code here. Let the program read it as data: from an \
+         argument of its own, or from stdin. Putting \"$1\" or GOSSIP_ITEM into the code is just as unsafe"
     )
 }
 
 fn unsafe_option(value: &Value) -> String {
     format!(
-        "{value} starts with a dash, and would act as an option. Write -- before it, or ./{value} for a file, \
-         or pass it on unchecked: sh -c '… \"$1\" …' sh {value}"
+        "{value} starts with a dash, and would act as an option. Write ./{value} for a file, or -- directly before it \
+         if the program knows that convention. Your own script can read GOSSIP_ITEM instead"
     )
 }
 
@@ -236,6 +236,9 @@ mod tests {
         for command in [
             "sqlite3|db|DELETE FROM users WHERE name = '{}'",
             "sqlite3|db|DELETE FROM users WHERE id = {}",
+            "sqlite3|db|DELETE FROM users WHERE id > {}",
+            "sqlite3|db|DELETE FROM users WHERE id IN (7,{})",
+            "su|-c|gzip {}",
             "python3|-c|print({/})",
             "curl|-d|{\"name\":\"{}\"}",
             "ssh|archive|gzip",
@@ -262,6 +265,7 @@ mod tests {
             "cp|--|a|Ann's photos/{}",
             "convert|a|Copy of {} (small).png",
             "load|--title={}",
+            "gzip|-c|logs/{}",
             "echo|item = {}",
             "grep|-r|ssh|{}",
             "rsync|-e|ssh|-a|in|archive:{}",
@@ -279,13 +283,14 @@ mod tests {
             ("sha256sum", "--version"),
             ("sha256sum|{}", "-"),
             ("rm|{}|--", "-inf"),
+            ("env|--|rm|{}", "-r"),
             ("touch|{/.}.png", "in/-b.jpg"),
             ("sh|-c|rm -- a; LANG=C gzip \"{}\" > out", "-1rf"),
         ] {
-            assert!(fill(command, item).unwrap_err().contains("Write -- before it"), "{command}");
+            assert!(fill(command, item).unwrap_err().contains("-- directly before it"), "{command}");
         }
         for command in [
-            "cp|--|a|{}",
+            "cp|--|{}|{.}.bak",
             "rm|./{}",
             "printf|%s|{}",
             "sh|-c|./load \"$1\"|sh|{}",

@@ -23,7 +23,8 @@ pub(super) fn find(words: &[Vec<Token>], shell: Option<Shell>) -> Vec<Vec<Place>
         let is_parameter = shell.is_some_and(|shell| index >= shell.operand);
         let accepts_option = !is_parameter && arguments::accepts_option(preceding);
         let is_printed = arguments::is_one_of(outlines[0], &arguments::PRINTING);
-        let is_code = is_remote || arguments::has_quotes(outlines[index]);
+        let is_command = is_remote || arguments::is_command(preceding, outlines[index]);
+        let is_code = is_command || arguments::has_quotes(outlines[index]);
 
         let place = |at: usize| {
             let before = outline(&word[..at]);
