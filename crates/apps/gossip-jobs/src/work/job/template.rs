@@ -294,7 +294,7 @@ mod tests {
             "rm|./{}",
             "printf|%s|{}",
             "sh|-c|./load \"$1\"|sh|{}",
-            "sh|-c|if [ -f {} ]; then f={}; gzip < {} > {}.gz; rm -- {}; fi",
+            "sh|-c|if [ -f {} ]; then f={}; gzip < {} > {}.gz; mv -- {} {}.old; fi",
         ] {
             assert!(fill(command, "-b").is_ok(), "{command}");
         }

@@ -249,7 +249,8 @@ impl Lexer {
             || (is_named(&["[["]) && has_word(&EVALUATING_TESTS))
             || (is_named(&["declare", "typeset", "local"]) && has_word(&["-i", "-n", "-a", "-A"]));
         let is_printing = is_named(&arguments::PRINTING);
-        let texts: Vec<&[u8]> = words.iter().map(|word| &word.text[..]).collect();
+        let texts: Vec<&[u8]> =
+            words.iter().map(|word| if word.placeholders.is_empty() { &word.text[..] } else { b"{}" }).collect();
         for (index, word) in words.iter().enumerate() {
             let preceding = texts.get(name_index..index).unwrap_or_default();
             // One argument with several words is a script for most programs, such as a nested shell or `psql -c`.
