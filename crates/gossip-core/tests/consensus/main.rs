@@ -320,9 +320,13 @@ fn join_with_a_disk_that_takes_seconds(planted: Planted) {
     let leader = net.await_leader();
     net.change(leader, Change::AddNode { name: "n4".into(), address: "x:1".into() });
     net.run(SECOND);
-    net.slow_disks.insert(4, 5_000);
+    net.delayed_data.insert((leader, 4), Vec::new());
     net.add_host(4, Recovered::default());
     let votes = |net: &Net| net.group(leader).members().nodes.iter().any(|m| m.id == 4 && m.voter);
+    // It responds to heartbeats before its data arrives.
+    net.run(SECOND);
+    net.slow_disks.insert(4, 5_000);
+    net.delayed_data.clear();
     net.run(SECOND * 2);
     assert!(!votes(&net), "an empty learner was promoted");
     net.slow_disks.clear();

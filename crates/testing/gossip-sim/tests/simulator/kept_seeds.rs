@@ -16,7 +16,7 @@ type Row = (M, Level, &'static [u64], &'static str);
 
 const KEPT: [Row; 2] = [
     (M::EntriesJoinedUnfollowed, CommonFaults, &[142], "stopped: "),
-    (M::EntriesJoinedUnfollowed, AllFaults, &[498], "stopped: "),
+    (M::EntriesJoinedUnfollowed, AllFaults, &[509], "stopped: "),
 ];
 
 fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
