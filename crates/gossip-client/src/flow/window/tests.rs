@@ -157,7 +157,8 @@ fn a_rejected_tenant_keeps_few_calls_trying_and_delays_no_other() {
     rejected.iter().for_each(|call| window.responded(*call, true));
     rejected.iter().for_each(|call| window.requeue(*call));
 
-    let other_tenant = Vec::from_iter((0..100).map(|_| window.add(Group::new(Class::Renewal, "b"), now + ms(9))));
+    let later = Instant::now() + ms(9);
+    let other_tenant = Vec::from_iter((0..100).map(|_| window.add(Group::new(Class::Renewal, "b"), later)));
     let sent = admit_all(&mut window, now);
     assert!(sent[PROBES..] == other_tenant, "{} calls were sent", sent.len());
 
