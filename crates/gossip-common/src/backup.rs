@@ -162,7 +162,7 @@ pub fn head(start: &[u8]) -> Result<(Head, u64), String> {
     Ok((head, expected_length))
 }
 
-/// What is wrong with a file that does not start with [`MARK`].
+/// Describes the defect of a file that does not start with [`MARK`].
 fn describe_other_start(start: &[u8]) -> &'static str {
     let has_mark = || start.windows(MARK.len()).any(|window| window == MARK.as_bytes());
     match start {

@@ -107,7 +107,8 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     }
 }
 
-/// Fails unless the other nodes have lost their connections to this member, which they keep only while it has its data.
+/// Fails unless the other nodes have lost their connections to this member.
+/// They keep those connections only while the member has its data.
 /// They are asked instead of the member, which the operator may be unable to reach.
 async fn await_stop(client: &Client, member: &Member) -> Result<(), Error> {
     let deadline = Instant::now() + STOP_DETECTION;

@@ -1,4 +1,5 @@
-//! Whether callers can use this node, and if not, why. Health checks, `Status`, the status page and gossip all ask here.
+//! Computes whether callers can use this node, and the reason if they cannot.
+//! Health checks, `Status`, the status page and gossip all use this result.
 
 use gossip_core::consensus::Unhealthy;
 use tokio::sync::watch;

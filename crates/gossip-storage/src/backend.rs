@@ -71,7 +71,7 @@ pub trait Backend: Debug + Send + Sync {
     fn random(&self) -> u64;
 }
 
-/// What a copy of a database does with corrupt files that the database can recreate.
+/// How a copy of a database handles corrupt files that the database can recreate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CorruptFiles {
     /// The copy fails wherever the original would.

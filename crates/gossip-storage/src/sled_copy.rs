@@ -63,8 +63,9 @@ impl Drop for SledCopy {
     }
 }
 
-/// Creates a folder, and removes the earlier ones with this prefix. A start that ends in a panic of sled leaves its folder
-/// behind, and a service manager may repeat that start without end.
+/// Creates a folder, and removes the earlier ones with this prefix.
+/// A start that ends in a panic of sled leaves its folder behind,
+/// and a service manager may repeat that start without end.
 fn private_folder(parent: &Path, prefix: &str) -> io::Result<TempDir> {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         if entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes()) {

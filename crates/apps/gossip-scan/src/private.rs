@@ -11,7 +11,8 @@ pub(crate) const OWN_FOLDER: u32 = 0o700;
 pub(crate) const SHARED_FILE: u32 = 0o660;
 pub(crate) const SHARED_FOLDER: u32 = 0o770;
 
-/// Leaves a file or folder to its owner, if all users can access it. Access that only its group has was chosen, and stays.
+/// Restricts a file or folder to its owner, if all users can access it.
+/// If only its group has access, the user chose that, so it is not changed.
 pub(crate) fn close_to_others(file: &File) {
     let Ok(metadata) = file.metadata() else { return };
     let mode = metadata.permissions().mode();

@@ -40,8 +40,8 @@ impl<M: StateMachine> Group<M> {
         let healthy = voters.iter().filter(|id| self.health(**id).is_ok()).count();
 
         // Healthy voters may still be writing the test entry.
-        let patience = if healthy >= needed { self.max_delay() + HUNG_DISK } else { self.max_delay() };
-        if confirmed < needed && self.now - since < patience {
+        let timeout = if healthy >= needed { self.max_delay() + HUNG_DISK } else { self.max_delay() };
+        if confirmed < needed && self.now - since < timeout {
             return;
         }
 

@@ -1,4 +1,4 @@
-//! What each call costs on a node with a usual state, and on one with ten times as much of one thing.
+//! Measures each call on a node of the usual size, and on one that is ten times as large in one dimension.
 
 mod calls;
 mod states;

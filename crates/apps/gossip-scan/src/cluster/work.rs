@@ -30,7 +30,8 @@ impl From<Error> for Stop {
     }
 }
 
-/// Works on a run until it ends, and fails unless it ends as done. This blocks, so `runtime` must have its own threads.
+/// Works on a run until it ends, and fails unless it ends as done.
+/// This blocks, so `runtime` must have its own threads.
 pub fn work(
     runtime: &Handle,
     client: &Client,

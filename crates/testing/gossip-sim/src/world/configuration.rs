@@ -11,7 +11,7 @@ use super::excuses::Excuse;
 use super::queue::Nanos;
 use crate::invariants::{Checked, Rule, Violation, ensure};
 
-/// What a defect tells the check of removals.
+/// The effects of a defect that the check of removals takes into account.
 #[derive(Debug, Default)]
 pub(super) struct Pretended {
     pub(super) contact_age: Nanos,

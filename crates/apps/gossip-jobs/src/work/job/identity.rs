@@ -14,7 +14,8 @@ use crate::job::progress::Progress;
 use crate::work::secrets;
 use crate::work::worker::Worker;
 
-/// What the cluster stores about this worker's command. Arguments may contain passwords, so they are only hashed.
+/// Returns the stored description of this worker's command.
+/// Arguments may contain passwords, so they are only hashed.
 pub(super) fn usage(args: &Work) -> Usage {
     let usage = match args.label.first() {
         Some(label) => Usage::new(&label.to_string_lossy(), Usage::hash_of(slice::from_ref(label))),
