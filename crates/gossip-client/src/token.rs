@@ -69,7 +69,7 @@ impl fmt::Debug for Token {
 fn read(file: &Path) -> Result<MetadataValue<Ascii>, Error> {
     let bad =
         |problem: String| Error::own("INVALID_ARGUMENT", true, format!("token-file: {}: {problem}", file.display()));
-    let bytes = std::fs::read(file).map_err(|error| bad(error.to_string()))?;
+    let bytes = gossip_tls::text::read(file).map_err(|error| bad(error.to_string()))?;
     let token = extract(&gossip_tls::text::decode(&bytes).map_err(bad)?).map_err(bad)?;
     let mut value: MetadataValue<Ascii> = format!("Bearer {token}").parse().map_err(|_| bad(NO_TOKEN.into()))?;
     value.set_sensitive(true);

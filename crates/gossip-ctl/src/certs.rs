@@ -11,7 +11,7 @@ use gossip_common::atomic_file::AtomicFile;
 use gossip_common::data_folder::{check_not_node_file, is_same_file};
 use gossip_common::names;
 use gossip_common::roles::{Role, RoleKind, SCHEME};
-use gossip_tls::{CertificateDer, NODE, pem};
+use gossip_tls::{CertificateDer, NODE, pem, text};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
@@ -162,7 +162,7 @@ fn file_error(file: &Path, problem: impl std::fmt::Display) -> Failure {
 }
 
 fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let bytes = fs::read(file).map_err(|e| file_error(file, e))?;
+    let bytes = text::read(file).map_err(|e| file_error(file, e))?;
     Ok(pem::certificates(&bytes).map_err(|e| file_error(file, e))?.certificates)
 }
 
@@ -176,7 +176,7 @@ fn uris<'a>(certificate: &X509Certificate<'a>) -> Vec<&'a str> {
 fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let key_file = dir.join("ca.key");
     let cert_file = dir.join("ca.crt");
-    let key = fs::read(&key_file)
+    let key = text::read(&key_file)
         .map_err(|e| file_error(&key_file, format!("{e}: create it with `{GOSSIPCTL} certs init`")))?;
     let key = pem::private_key(&key).map_err(|e| file_error(&key_file, e))?;
     let key = KeyPair::try_from(&key)

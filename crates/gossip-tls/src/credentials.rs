@@ -5,7 +5,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::config::{CertAndKey, Contents, Files, Problem, TlsConfig};
+use crate::config::{CertAndKey, Contents, Files, Problem, TlsConfig, valid_cas};
+use crate::pem::Bundle;
+use crate::text;
 
 /// A client reloads its files before it connects, but no more often than this.
 const CLIENT_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +37,8 @@ struct State {
     contents: Contents,
     config: Arc<TlsConfig>,
     last_reload: Instant,
+    /// Whether the last reload found a mistake in the CA file.
+    had_ca_mistake: bool,
 }
 
 impl fmt::Debug for Inner {
@@ -44,7 +48,15 @@ impl fmt::Debug for Inner {
 }
 
 fn read(field: &'static str, file: &Path) -> Result<Vec<u8>, Problem> {
-    std::fs::read(file).map_err(|e| Problem::new(field, file, e))
+    text::read(file).map_err(|e| Problem::new(field, file, e))
+}
+
+fn read_cas(files: &Files) -> (Bundle, Option<Problem>) {
+    let (cas, mistake) = match text::read(&files.ca) {
+        Ok(bytes) => valid_cas(&bytes),
+        Err(error) => (Bundle::default(), Some(error.to_string())),
+    };
+    (cas, mistake.map(|mistake| Problem::new("ca", &files.ca, mistake)))
 }
 
 fn read_own(files: &Files) -> Result<Option<CertAndKey>, Problem> {
@@ -69,9 +81,14 @@ impl Credentials {
     }
 
     fn open(files: Files, node_uri: Option<String>) -> Result<Self, Problem> {
-        let contents = Contents { own: read_own(&files)?, ca: read("ca", &files.ca)? };
+        let own = read_own(&files)?;
+        let ca = match read_cas(&files) {
+            (ca, None) => ca,
+            (_, Some(mistake)) => return Err(mistake),
+        };
+        let contents = Contents { ca, own };
         let config = Arc::new(TlsConfig::new(&files, &contents, node_uri.as_deref())?);
-        let state = Mutex::new(State { contents, config, last_reload: Instant::now() });
+        let state = Mutex::new(State { contents, config, last_reload: Instant::now(), had_ca_mistake: false });
         Ok(Credentials(Arc::new(Inner { files, node_uri, state })))
     }
 
@@ -84,24 +101,25 @@ impl Credentials {
         Arc::clone(&self.lock().config)
     }
 
-    /// Rereads the files. The CA file and the pair of certificate and key are applied independently. A problem with our
-    /// own certificate therefore cannot delay the removal of a CA, and a broken CA file cannot delay a renewal.
+    /// Rereads the files. A problem with our own certificate or key does not delay the removal of a CA.
+    ///
+    /// Neither does a mistake in a node's CA file: only its valid entries apply. They do so from the second such
+    /// reload on, because the first may have seen a half-written file. A client grants no access, and keeps its CAs.
     pub fn reload(&self) -> Reload {
         let Inner { files, node_uri, .. } = &*self.0;
         self.lock().last_reload = Instant::now();
         let old = self.lock().contents.clone();
 
-        let ca = read("ca", &files.ca);
+        let (ca, ca_mistake) = read_cas(files);
+        let had_mistake = std::mem::replace(&mut self.lock().had_ca_mistake, ca_mistake.is_some());
+        let applies = ca_mistake.is_none() || (had_mistake && node_uri.is_some());
+        let ca = if applies { ca } else { old.ca.clone() };
+
         let own = read_own(files);
-        let mut problem = own.as_ref().err().or(ca.as_ref().err()).cloned();
-        let ca = ca.unwrap_or_else(|_| old.ca.clone());
+        let mut problem = ca_mistake.or(own.as_ref().err().cloned());
         let own = own.unwrap_or_else(|_| old.own.clone());
 
-        let candidates = [
-            Contents { ca: ca.clone(), own: own.clone() },
-            Contents { ca, own: old.own.clone() },
-            Contents { ca: old.ca.clone(), own },
-        ];
+        let candidates = [Contents { ca: ca.clone(), own }, Contents { ca, own: old.own.clone() }];
         for contents in candidates.into_iter().filter(|contents| *contents != old) {
             // The certificate in use is not verified again, because it may have expired or be from the removed CA.
             let node_uri = node_uri.as_deref().filter(|_| contents.own != old.own);

@@ -12,9 +12,8 @@ const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
 /// The certificates in a file.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bundle {
-    /// The certificates. Never empty.
     pub certificates: Vec<CertificateDer<'static>>,
     /// A description of each block that is neither a certificate nor part of a key.
     pub ignored: Vec<String>,
@@ -30,7 +29,8 @@ fn canonical(label: &str, body: &str) -> Vec<u8> {
     format!("{BEGIN}{label}{DASHES}\n{body}\n{END}{label}{DASHES}\n").into_bytes()
 }
 
-fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
+/// An incomplete block is an error, and does not affect the other blocks.
+fn blocks(bytes: &[u8]) -> Vec<Result<Block, String>> {
     // PEM is ASCII, so this removes byte order marks and the padding of UTF-16, even if encodings are mixed.
     let ascii: String = bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte)).collect();
     let lines = ascii.split(['\r', '\n']).filter(|line| !line.trim_start().starts_with('#'));
@@ -40,17 +40,27 @@ fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
     for (number, section) in text.split(BEGIN).enumerate() {
         let mut rest = section;
         if number > 0 {
-            let (label, after) = section.split_once(DASHES).ok_or("the file has an incomplete BEGIN line")?;
-            let (body, after) = after
-                .split_once(&format!("{END}{label}{DASHES}"))
-                .ok_or_else(|| format!("block {number} has no END line: is the file truncated?"))?;
-            blocks.push(Block { label: label.into(), body: Some(body.split_whitespace().collect()) });
-            rest = after;
+            match split_block(number, section) {
+                Ok((block, after)) => {
+                    blocks.push(Ok(block));
+                    rest = after;
+                }
+                Err(problem) => blocks.push(Err(problem)),
+            }
         }
         let stray_labels = rest.split(END).skip(1).map(|after| after.split(['-', '\n']).next().unwrap_or_default());
-        blocks.extend(stray_labels.map(|label| Block { label: label.into(), body: None }));
+        blocks.extend(stray_labels.map(|label| Ok(Block { label: label.into(), body: None })));
     }
-    Ok(blocks)
+    blocks
+}
+
+/// Splits the text that follows a `BEGIN` marker into its block and the rest.
+fn split_block(number: usize, section: &str) -> Result<(Block, &str), String> {
+    let (label, after) = section.split_once(DASHES).ok_or("the file has an incomplete BEGIN line")?;
+    let (body, after) = after
+        .split_once(&format!("{END}{label}{DASHES}"))
+        .ok_or_else(|| format!("block {number} has no END line: is the file truncated?"))?;
+    Ok((Block { label: label.into(), body: Some(body.split_whitespace().collect()) }, after))
 }
 
 /// Reads all certificates.
@@ -58,29 +68,42 @@ fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
 /// # Errors
 /// There is no certificate, or one is malformed or in an unsupported format.
 pub fn certificates(bytes: &[u8]) -> Result<Bundle, String> {
-    let mut bundle = Bundle { certificates: Vec::new(), ignored: Vec::new() };
-    for Block { label, body } in blocks(bytes)? {
+    let (bundle, mistake) = valid_certificates(bytes);
+    mistake.map_or(Ok(bundle), Err)
+}
+
+/// Returns the certificates that can be read, and the file's first mistake.
+pub(crate) fn valid_certificates(bytes: &[u8]) -> (Bundle, Option<String>) {
+    let mut bundle = Bundle::default();
+    let mut mistake = None;
+    for block in blocks(bytes) {
+        let added = block.and_then(|block| bundle.add(block));
+        mistake = mistake.or(added.err());
+    }
+    if bundle.certificates.is_empty() && mistake.is_none() {
+        let hint = binary_hint(bytes);
+        mistake = Some(format!("the file contains no certificate (PEM, {BEGIN}CERTIFICATE{DASHES}){hint}"));
+    }
+    (bundle, mistake)
+}
+
+impl Bundle {
+    fn add(&mut self, Block { label, body }: Block) -> Result<(), String> {
         match (&label[..], body) {
-            (_, None) => bundle.ignored.push(format!("a {label} block without a BEGIN line is ignored")),
+            (_, None) => self.ignored.push(format!("a {label} block without a BEGIN line is ignored")),
             ("CERTIFICATE" | "X509 CERTIFICATE", Some(body)) => {
-                let number = bundle.certificates.len() + 1;
+                let number = self.certificates.len() + 1;
                 let decoded = CertificateDer::from_pem_slice(&canonical("CERTIFICATE", &body));
-                bundle.certificates.push(decoded.map_err(|e| format!("certificate {number} is not valid PEM: {e}"))?);
+                self.certificates.push(decoded.map_err(|e| format!("certificate {number} is not valid PEM: {e}"))?);
             }
             ("TRUSTED CERTIFICATE", _) => return Err(unsupported(&label, "openssl x509")),
             ("PKCS7" | "CMS", _) => return Err(unsupported(&label, "openssl pkcs7 -print_certs")),
             // One file may hold both the certificate and its key.
             _ if label.ends_with("PRIVATE KEY") || label.ends_with("PARAMETERS") => {}
-            _ => bundle.ignored.push(format!("a {label} block is ignored")),
+            _ => self.ignored.push(format!("a {label} block is ignored")),
         }
+        Ok(())
     }
-    if bundle.certificates.is_empty() {
-        return Err(format!(
-            "the file contains no certificate (PEM, {BEGIN}CERTIFICATE{DASHES}){}",
-            binary_hint(bytes)
-        ));
-    }
-    Ok(bundle)
 }
 
 /// Reads the first private key.
@@ -88,7 +111,8 @@ pub fn certificates(bytes: &[u8]) -> Result<Bundle, String> {
 /// # Errors
 /// There is no private key, or it is malformed or encrypted.
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    let key = blocks(bytes)?.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
+    let blocks = blocks(bytes).into_iter().collect::<Result<Vec<_>, _>>()?;
+    let key = blocks.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
     let Some(Block { label, body: Some(body) }) = key else {
         return Err(format!(
             "the file contains no private key (PEM, {BEGIN}PRIVATE KEY{DASHES}){}",

@@ -1,4 +1,24 @@
-//! Decodes credential files in the encodings that editors and shells produce.
+//! Reads credential files, and decodes them in the encodings that editors and shells produce.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// A system's CA bundle has a few hundred kilobytes, and the grants of 100,000 subjects have a few megabytes.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+/// Reads a whole file, which may also be a pipe.
+///
+/// # Errors
+/// The file cannot be read, or is too large to hold credentials.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut file = File::open(path)?.take(MAX_FILE_BYTES + 1);
+    if file.read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other(format!("the file has more than {} MiB", MAX_FILE_BYTES >> 20)));
+    }
+    Ok(bytes)
+}
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The result has `\n` line endings and no
 /// byte order marks, even if several files were concatenated.

@@ -113,7 +113,8 @@ fn next_expiry(chain: &[CertificateDer<'_>], now: i64) -> i64 {
 /// The time until this node's certificate, one of its intermediates or its last CA expires.
 pub(super) fn time_left(config: &TlsConfig) -> Option<Duration> {
     // During a rotation, the old CA may expire.
-    let expiry = expiries(&config.own).min()?.min(expiries(&config.ca).max()?);
+    let last_ca_expiry = expiries(&config.ca).max().unwrap_or(i64::MAX);
+    let expiry = expiries(&config.own).min()?.min(last_ca_expiry);
     let expiry = UNIX_EPOCH + Duration::from_secs(u64::try_from(expiry).unwrap_or_default());
     Some(expiry.duration_since(SystemTime::now()).unwrap_or_default())
 }

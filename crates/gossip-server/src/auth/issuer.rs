@@ -254,8 +254,7 @@ pub(super) fn read_file<T>(
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<T, String>,
 ) -> Result<T, Invalid> {
-    #[expect(clippy::disallowed_methods, reason = "simulated nodes accept no tokens")]
-    let parsed = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| parse(&bytes));
+    let parsed = gossip_tls::text::read(path).map_err(|error| error.to_string()).and_then(|bytes| parse(&bytes));
     parsed.map_err(|problem| Invalid::new(flag, format!("{}: {problem}", path.display())))
 }
 

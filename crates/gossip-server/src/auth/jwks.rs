@@ -13,7 +13,7 @@ use serde_json::Value;
 /// The keys that can verify tokens.
 #[derive(Debug, Default)]
 pub(super) struct KeySet {
-    /// The usable keys. Empty only before the first fetch from an issuer.
+    /// The usable keys. Empty before the first fetch from an issuer, and while a file is unusable.
     pub(super) keys: Vec<Arc<Key>>,
     /// The unusable entries, each with the reason.
     pub(super) ignored: Vec<String>,

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gossip_common::roles::Role;
@@ -127,12 +128,15 @@ impl Policy {
         Some(self.0.as_ref()?.grants.reload())
     }
 
-    /// Rereads the token keys, if there are any, and returns whether they changed. After an error, the previous keys
-    /// remain in effect. With an issuer, it blocks until a fetch is due.
-    pub(super) fn reload_keys(&self) -> Option<Result<bool, Invalid>> {
+    /// Rereads the token keys, if there are any. Returns whether they changed, and any error.
+    /// With an issuer, it blocks until a fetch is due.
+    pub(super) fn reload_keys(&self) -> Option<(bool, Option<Invalid>)> {
         Some(match self.keys()? {
             Keys::File(file) => file.reload(),
-            Keys::Issuer(issuer) => issuer.refresh(),
+            Keys::Issuer(issuer) => {
+                let refreshed = issuer.refresh();
+                (refreshed == Ok(true), refreshed.err())
+            }
         })
     }
 
@@ -196,30 +200,41 @@ impl Policy {
     }
 }
 
-/// The last valid contents of a file in `--token-keys`.
+/// The keys of a file in `--token-keys`.
 pub(super) struct KeyFile {
     path: PathBuf,
     current: Mutex<(String, Arc<KeySet>)>,
+    /// Whether the last reload found the file unusable.
+    was_unusable: AtomicBool,
 }
 
 impl KeyFile {
     fn open(path: PathBuf) -> Result<Self, Invalid> {
         let current = Mutex::new(read_keys(&path)?);
-        Ok(KeyFile { path, current })
+        Ok(KeyFile { path, current, was_unusable: AtomicBool::new(false) })
     }
 
     fn get(&self) -> Arc<KeySet> {
         Arc::clone(&lock(&self.current).1)
     }
 
-    fn reload(&self) -> Result<bool, Invalid> {
-        let (text, keys) = read_keys(&self.path)?;
+    /// An unusable file gives no key, because the same edit may have removed one.
+    /// That applies from the second such reload on, because the first may have seen a half-written file.
+    fn reload(&self) -> (bool, Option<Invalid>) {
+        let read = read_keys(&self.path);
+        let mistake = read.as_ref().err().cloned();
+        let was_unusable = self.was_unusable.swap(mistake.is_some(), Ordering::Relaxed);
+        if mistake.is_some() && !was_unusable {
+            return (false, mistake);
+        }
+
+        let (text, keys) = read.unwrap_or_default();
         let mut current = lock(&self.current);
         let has_changed = current.0 != text;
         if has_changed {
             *current = (text, keys);
         }
-        Ok(has_changed)
+        (has_changed, mistake)
     }
 }
 

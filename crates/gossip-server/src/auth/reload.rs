@@ -21,8 +21,6 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the same reload error is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-const KEEPS_PREVIOUS: &str = "the previous version stays in use";
-
 /// Converts a TLS file problem into an error that includes its `--tls-*` flag.
 pub(super) fn flag_error(problem: Problem) -> Invalid {
     Invalid::new(format!("--tls-{}", problem.field), problem.text)
@@ -30,19 +28,20 @@ pub(super) fn flag_error(problem: Problem) -> Invalid {
 
 /// Starts one thread for each source, so that a hung network file system delays neither handshakes nor the other files.
 pub(super) fn start(credentials: &Credentials, policy: &Policy) -> std::io::Result<()> {
-    let split = |result: Result<bool, Invalid>| (result == Ok(true), result.err());
     let certificates = credentials.clone();
     let reload = move || {
         let reload = certificates.reload();
         Some((reload.changed, reload.problem.map(flag_error)))
     };
     let certificates = credentials.clone();
-    watch_source("certificates", KEEPS_PREVIOUS, reload, move || {
+    let after_error = "only the valid CAs are trusted, and the last valid certificate stays in use";
+    watch_source("certificates", after_error, reload, move || {
         certificates.config().ignored.iter().cloned().map(flag_error).collect()
     })?;
     let keys = policy.clone();
     let ignored = policy.clone();
-    watch_source("token-keys", KEEPS_PREVIOUS, move || keys.reload_keys().map(split), move || ignored.ignored_keys())?;
+    let after_error = if policy.issuer().is_some() { "the previous keys stay in use" } else { "no token is accepted" };
+    watch_source("token-keys", after_error, move || keys.reload_keys(), move || ignored.ignored_keys())?;
     let grants = policy.clone();
     watch_source("grants", "only the valid lines are in use", move || grants.reload_grants(), Vec::new)
 }

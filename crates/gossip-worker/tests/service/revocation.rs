@@ -97,10 +97,9 @@ async fn an_expired_certificate_or_token_ends_open_streams() {
 async fn a_removed_grant_ends_streams_and_queued_requests_although_the_key_file_is_broken() {
     let setup = Setup::new().await;
     setup.certs.custom("spiffe", SPIFFE_ID, -60..3600, Vec::new());
-    setup.write_token(3600);
     setup.cluster.client.claim(OpId::random(), RUN, "holder", LEASE, Duration::ZERO).await.unwrap();
-    let by_token = setup.token_client();
-    let queued = tokio::spawn(async move { by_token.claim(OpId::random(), RUN, "w", LEASE, LEASE).await });
+    let waiter = setup.certificate_client(&setup.certs, "spiffe");
+    let queued = tokio::spawn(async move { waiter.claim(OpId::random(), RUN, "w", LEASE, LEASE).await });
     until("the queued claim", async || setup.cluster.client.status().await.unwrap().waiters == 1).await;
 
     setup.write("keys", "");
@@ -108,7 +107,7 @@ async fn a_removed_grant_ends_streams_and_queued_requests_although_the_key_file_
     let message = watch_ends_after(&by_certificate, || setup.write("grants", "# nobody")).await;
     assert!(message.contains("names no role"), "{message}");
     let error = timeout(TEST_TIMEOUT / 2, queued).await.expect("the claim is still queued").unwrap().unwrap_err();
-    assert!(error.message.contains("has no role"), "{error}");
+    assert!(error.message.contains("names no role"), "{error}");
     setup.until_reload_failed("token-keys", 1).await;
     setup.until_reload_failed("grants", 0).await;
     setup.write("keys", &keys(&[&setup.issuer]));
@@ -158,6 +157,32 @@ async fn a_mistake_in_the_grants_cancels_no_revocation() {
 
     let by_certificate = setup.certificate_client(&setup.certs, "spiffe");
     watch_ends_after(&by_certificate, || fs::remove_file(&grants).unwrap()).await;
+}
+
+#[tokio::test]
+async fn a_mistake_in_the_key_file_or_the_ca_file_cancels_no_revocation() {
+    let setup = Setup::new().await;
+    setup.write_token(3600);
+    let other = Certs::of_three_nodes();
+    let [own_ca, other_ca] = [&setup.certs, &other].map(|certs| fs::read_to_string(certs.file("ca.crt")).unwrap());
+    let both = format!("{other_ca}{own_ca}");
+    let own = setup.certs.copy();
+    setup.write("ca.crt", &both);
+    fs::write(other.file("ca.crt"), &both).unwrap();
+    let of_other_ca = setup.certificate_client(&other, "operator");
+    let of_own_ca = setup.certificate_client(&own, "operator");
+    until("the second CA", async || of_other_ca.status().await.is_ok()).await;
+
+    // Each edit leaves a part of the removed entry behind.
+    watch_ends_after(&setup.token_client(), || setup.write("keys", r#"{"keys": [,]}"#)).await;
+    watch_ends_after(&of_other_ca, || setup.write("ca.crt", &format!("-----BEGIN CERTIFICATE-----\n{own_ca}"))).await;
+    assert!(watch_ends_after(&of_own_ca, || setup.write("ca.crt", "")).await.contains("trusts no CA"));
+    until("not ready", async || scrape(&setup.metrics).contains("\ngossip_ready 0")).await;
+
+    setup.write("ca.crt", &own_ca);
+    setup.write("keys", &keys(&[&setup.issuer]));
+    until("the corrected files", async || setup.token_client().status().await.is_ok()).await;
+    until("ready", async || scrape(&setup.metrics).contains("\ngossip_ready 1")).await;
 }
 
 #[tokio::test]

@@ -177,7 +177,7 @@ async fn the_ca_rotates_under_load_and_a_partial_update_is_ignored() {
     for node in ["n1", "n2", "n3"] {
         fs::copy(new.file(&format!("{node}.key")), old.file(&format!("{node}.key"))).unwrap();
     }
-    told("the previous version stays in use", 1).await;
+    told("the last valid certificate stays in use", 1).await;
     load.more(50).await;
     let both = [fs::read(old.file("ca.crt")).unwrap(), fs::read(new.file("ca.crt")).unwrap()].concat();
     fs::write(old.file("ca.crt"), both).unwrap();
