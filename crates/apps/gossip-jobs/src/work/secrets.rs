@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
-/// A flag, variable or header has a secret value if a part of its name ends with one of these.
+/// A variable, field or header has a secret value if a part of its name ends with one of these.
 const SECRET_NAMES: [&str; 14] = [
     "pass",
     "passwd",
@@ -43,11 +43,11 @@ static SECRET_VALUES: LazyLock<Vec<String>> = LazyLock::new(|| {
     values
 });
 
-/// Hides the values of secret variables, all of a URL but its host, and what follows a secret name.
+/// Hides the values of secret variables, all of a URL but its host, and what follows a secret name or an option.
 pub(super) fn hide(line: &str) -> String {
     let line = SECRET_VALUES.iter().fold(line.to_owned(), |line, value| line.replace(value, HIDDEN));
     let line: String = line.split_inclusive(char::is_whitespace).map(with_host_only).collect();
-    match named_secret(&line) {
+    match [named_secret(&line), option_value(&line)].into_iter().flatten().min() {
         // The end of the value is unknown.
         Some(start) => format!("{}{HIDDEN}", &line[..start]),
         None => line,
@@ -69,20 +69,41 @@ fn with_host_only(word: &str) -> String {
     }
 }
 
-/// Where the value starts in `password=…`, `"token": …` or `--api-key …`.
+/// Where the value starts in `password=…` or `"token": …`.
 fn named_secret(line: &str) -> Option<usize> {
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     let mut rest = line;
     while !rest.is_empty() {
         let (name, after) = rest.split_at(rest.find(|c| !is_in_name(c)).unwrap_or(rest.len()));
         let separator = after.trim_start_matches(['"', '\'', '\\', ']', ' ', '\t']);
-        let value = separator.strip_prefix(['=', ':']).or(name.starts_with('-').then_some(separator));
+        let value = separator.strip_prefix(['=', ':']);
         if let Some(value) = value.filter(|value| !value.is_empty() && is_secret_name(name)) {
             return Some(line.len() - value.trim_start().len());
         }
         rest = after.trim_start_matches(|c| !is_in_name(c));
     }
     None
+}
+
+/// Where the value of the first option starts, in a line that repeats a command.
+/// Every option counts, because only the program knows that `-pX` or `--user a:b` holds a password.
+fn option_value(line: &str) -> Option<usize> {
+    let starts_word = |at: &usize| *at == 0 || line[..*at].ends_with([' ', '\t', '"', '\'', '`', '[', '(', ',']);
+    let mut dashes = line.match_indices('-').map(|(at, _)| at).filter(starts_word);
+    let after_name = dashes.find_map(|at| after_option_name(&line[at..]))?;
+    let value = after_name.trim_start_matches(['=', ' ', '\t', '"', '\'', '`', ',']);
+    (!value.is_empty()).then_some(line.len() - value.len())
+}
+
+fn after_option_name(word: &str) -> Option<&str> {
+    let is_letter = |c: char| c.is_ascii_alphabetic();
+    match word.strip_prefix("--") {
+        Some(long) => Some(long.strip_prefix(is_letter)?.trim_start_matches(is_in_name)),
+        None => word.strip_prefix('-')?.strip_prefix(is_letter),
+    }
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_' || c == '-'
 }
 
 fn is_secret_name(name: &str) -> bool {
@@ -96,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_and_named_values_are_hidden() {
+    fn urls_named_values_and_the_values_of_options_are_hidden() {
         for (line, stored) in [
             ("no route to postgres://ann:x@y/z@db:5432 now", "no route to postgres://***@db:5432 now"),
             ("404 for https://hooks.example.org/T0/x: gone", "404 for https://hooks.example.org/*** gone"),
@@ -104,14 +125,24 @@ mod tests {
             ("> Authorization: Bearer x", "> Authorization: ***"),
             (r#"bad body {"user": "ä", "accessToken" : "x"}"#, r#"bad body {"user": "ä", "accessToken" : ***"#),
             ("usage: load --api-key x", "usage: load --api-key ***"),
+            ("+ mysql -pX shop", "+ mysql -p***"),
+            ("+ curl -u a:b --token x", "+ curl -u ***"),
+            ("Command '['curl', '--user', 'a:b']' failed", "Command '['curl', '--user', '***"),
         ] {
             assert_eq!(hide(line), stored);
         }
     }
 
     #[test]
-    fn a_message_about_a_secret_stays() {
-        for line in ["KeyError: 'name'", "password authentication failed: no user", "Password:", "see http://db/"] {
+    fn a_message_without_a_value_stays() {
+        for line in [
+            "KeyError: 'name'",
+            "password authentication failed: no user",
+            "Password:",
+            "see http://db/",
+            "read-only file a-b.txt - exit code -1 -- giving up",
+            "unrecognized option '--fast'",
+        ] {
             assert_eq!(hide(line), line);
         }
     }
