@@ -24,8 +24,12 @@ pub struct ShardArg {
     pub spec: ShardSpec,
 }
 
+/// A longer time has the same effect, but would overflow clocks and gRPC's timeouts.
+const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
+
 pub fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|e| format!("{e}; use a duration such as 500ms, 30s, 5m"))
+    let time = humantime::parse_duration(text).map_err(|e| format!("{e}; use a duration such as 500ms, 30s, 5m"))?;
+    Ok(time.min(CENTURY))
 }
 
 /// A duration greater than zero.

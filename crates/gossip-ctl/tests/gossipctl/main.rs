@@ -23,6 +23,13 @@ impl Ended {
 }
 
 #[test]
+fn a_very_long_time_is_accepted() {
+    let node = Node::start();
+    node.json("--timeout 9999999d run create r --retain 500000000000y");
+    node.json("--timeout 500000000000y run get r");
+}
+
+#[test]
 fn an_invalid_command_line_exits_with_254_and_names_the_error() {
     for (line, part) in [
         ("claim r", "--worker"),
@@ -33,6 +40,7 @@ fn an_invalid_command_line_exits_with_254_and_names_the_error() {
         ("shard register r a", "NAME:START..END"),
         ("shard list r --status gone", "parked"),
         ("--endpoints nowhere run list", "host:port"),
+        ("--tls-ca /dev/zero run list", "more than 16 MiB"),
         ("", "Usage"),
     ] {
         let ended = gossipctl("127.0.0.1:1", line);
