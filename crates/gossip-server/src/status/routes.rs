@@ -26,7 +26,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";
 const BUSY: &str = "the node is too busy to respond";
-const FOREIGN_HOST: &str = "this host name is not the node's: use an IP address, or add the name to --http-hosts";
+const FOREIGN_HOST: &str = "this host name is not the node's: use localhost or an IP address";
 
 /// The state that the request handlers share.
 #[derive(Debug)]
@@ -40,6 +40,8 @@ pub(super) struct Site {
     pub(super) metrics: PrometheusHandle,
     /// The names by which a request without TLS may address this node.
     pub(super) host_names: Vec<String>,
+    /// Whether this is `gossip-worker dev`, which has no flag for further names.
+    pub(super) is_dev: bool,
 }
 
 /// The flag whose address a listener has.
@@ -110,7 +112,8 @@ impl Site {
         }
 
         if client.is_plaintext && host::is_foreign(&request.uri, &request.headers, &self.host_names) {
-            return text(StatusCode::FORBIDDEN, FOREIGN_HOST);
+            let other_remedy = if self.is_dev { "" } else { ", or add the name to --http-hosts" };
+            return text(StatusCode::FORBIDDEN, &format!("{FOREIGN_HOST}{other_remedy}"));
         }
 
         // The metrics port needs no credentials, so it serves nothing else.

@@ -38,7 +38,8 @@ pub struct Work {
     /// With --results: all workers share the folder, so any result that it lacks is an error
     #[arg(long, requires = "results")]
     pub shared_results: bool,
-    /// Jobs only: store and compare this text instead of the command. Repeat it to accept the items of other labels or hashes
+    /// Jobs only: a name for the command. Workers with the same label can share a job, even if their commands differ.
+    /// To accept items that another command has finished, add a --label with its name or hash
     #[arg(long, value_name = "TEXT")]
     pub label: Vec<OsString>,
     /// Jobs only: store this text beside the label. Workers do not compare it

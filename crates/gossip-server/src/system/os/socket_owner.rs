@@ -9,7 +9,8 @@ const ATTEMPTS: usize = 3;
 
 /// Whether the caller is a process of this process's user, or of root. An unknown caller is neither.
 pub(crate) async fn is_from_own_user_or_root(connection: &TcpStream) -> bool {
-    let (Ok(caller), Ok(node)) = (connection.peer_addr(), connection.local_addr()) else { return false };
+    let Ok(caller) = connection.peer_addr() else { return false };
+    let Ok(node) = connection.local_addr() else { return false };
     let search = tokio::task::spawn_blocking(move || (0..ATTEMPTS).find_map(|_| owner(caller, node)));
     let Ok(Some(user)) = search.await else { return false };
     user == 0 || user == rustix::process::geteuid().as_raw()
