@@ -2,7 +2,7 @@
 # The steps of a long test. Each is timed and listed at the end, and a failure does not stop the following steps.
 
 # Each item is result|seconds|name|detail.
-steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked='' failed_tests=''
+steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked='' failures=''
 # The names of the steps that --strict may skip, each between two |, and the number of other skipped steps.
 may_skip='|' forbidden_skips=0
 
@@ -25,32 +25,28 @@ read_options() {
     [[ -z $result_file ]] || : >"$result_file" || exit 254
 }
 
-# step NAME COMMAND...
+# step NAME COMMAND...: its output goes to a log, and is printed only if it fails.
 step() {
-    local name=$1 code=0
+    local name=$1 log=target/test-logs/${1//[^[:alnum:]]/-}.log code=0
     shift
     [[ -z $blocked ]] || { skip "$name" "$blocked" && return 1; }
-    printf '\n== %s: %s\n' "$name" "$*"
+    printf '== %s (%s)\n' "$name" "$log"
+    mkdir -p "${log%/*}"
     begun=$SECONDS
-    "$@" || code=$?
+    "$@" >"$log" 2>&1 || code=$?
     record "$name" "$code"
+
+    if [[ $code != 0 ]]; then
+        cat "$log"
+        failures+=$'\n'"FAILED: $name: $*"$'\n'$(failures_in "$log" | cut -c1-400)$'\n'
+    fi
     return "$code"
 }
 
-# rust_step NAME COMMAND...: a step whose failed tests are repeated at the end, each with the start of its message.
-rust_step() {
-    local log code=0
-    log=$(mktemp)
-    step "$1" logged "$log" "${@:2}" || code=$?
-    [[ $code == 0 ]] || failed_tests+=$(grep -A2 "^thread '.* panicked at" "$log" | cut -c1-400 | tail -n 30)$'\n'
-    rm -f "$log"
-    return "$code"
-}
-
-# logged FILE COMMAND...
-logged() {
-    "${@:2}" 2>&1 | tee "$1"
-    return "${PIPESTATUS[0]}"
+# failures_in LOG: each failed Rust test with the start of its message, or else the end of the log.
+failures_in() {
+    local start="^(---- .* stdout ----$|thread '.* panicked at|Error: )"
+    sed -n '/^failures:$/,/^test result:/p' "$1" | grep -E -A2 --no-group-separator "$start" | grep . || tail -n 20 "$1"
 }
 
 # record NAME CODE: the result of the step that started at $begun.
@@ -83,7 +79,7 @@ run_steps() {
 
 # skip NAME WHY
 skip() {
-    printf '\nskipped: %s (%s)\n' "$1" "$2"
+    printf 'skipped: %s (%s)\n' "$1" "$2"
     skipped=$((skipped + 1)) && steps+=("skipped|0|$1|$2")
     [[ $may_skip == *"|$1|"* ]] || forbidden_skips=$((forbidden_skips + 1))
 }
@@ -104,7 +100,7 @@ finish() {
     done
     printf '%-8s %5d s\n\n%d passed, %d failed, %d skipped\n' total "$SECONDS" "$passed" "$failed" "$skipped"
     [[ -z $result_file ]] || printf '{"steps": [%s\n]}\n' "$json" >"$result_file" || exit 1
-    [[ -z $failed_tests ]] || printf '\n%s' "$failed_tests"
+    printf %s "$failures"
     [[ $failed == 0 ]] || exit 1
     if [[ $strict == yes && $forbidden_skips != 0 ]]; then
         echo "$0: --strict does not allow $forbidden_skips of the skipped steps" >&2

@@ -53,6 +53,15 @@ fn a_failed_step_fails_the_tests_and_the_part() {
 }
 
 #[test]
+fn only_a_failed_step_prints_its_output_and_the_run_ends_with_the_failed_tests() {
+    let checkout = with_steps("step first echo unread; step second cat results missing; step third true");
+    let failure = "---- a::b stdout ----\nthread 'a::b' panicked at a.rs:1:\nit differs\n";
+    checkout.write("results", &format!("failures:\n\n{failure}\ntest result: FAILED\n"));
+    let output = checkout.expect(1, "tools/test");
+    assert!(output.ends_with(failure) && !output.contains("unread"), "{output}");
+}
+
+#[test]
 fn a_skipped_step_fails_strict_mode_and_makes_the_part_unknown() {
     let checkout = with_steps("step first true; skip lint 'no linter'");
     checkout.expect(0, "make test");
