@@ -200,6 +200,7 @@ check_upgrade() {
         printf "%s\n" GOSSIP_ID=n1 GOSSIP_LISTEN=127.0.0.1:7001 GOSSIP_PEERS=n1=127.0.0.1:7001 >>/etc/gossip/node.env
         cp /etc/gossip/node.env edited.env
         systemctl enable --now gossip-worker
+        gossipctl --timeout 60s init
         gossipctl --timeout 60s run create kept'
 
     # An upgrade, a rollback and another upgrade. Without stdin, dpkg fails if it has a question.
