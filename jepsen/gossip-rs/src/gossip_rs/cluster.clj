@@ -84,7 +84,8 @@
     (retry seconds
            (fn []
              (let [status (or (first (statuses conn [node]))
-                              (throw (ex-info (str node " did not serve within " seconds " s") {})))]
+                              (throw (ex-info (str node " did not serve within " seconds " s")
+                                              {})))]
                ;; A node without data has no id.
                (when (zero? (:node-id status))
                  (connection/call conn node "ClusterService/Init" {} 10000)))))))

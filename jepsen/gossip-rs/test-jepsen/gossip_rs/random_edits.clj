@@ -53,7 +53,9 @@
 (defn- paths
   "The paths to each field, list and element of a value."
   [value]
-  (for [[k inner] (cond (map? value) (sort-by key value), (vector? value) (map-indexed vector value))
+  (for [[k inner] (cond
+                    (map? value)    (sort-by key value)
+                    (vector? value) (map-indexed vector value))
         path      (cons [] (paths inner))
         :when     (or (seq path) (not (map? inner)))]
     (into [k] path)))
@@ -82,7 +84,9 @@
       (#{:believed-until :entered :left} k)      (+ value (* offset 1000000))
       (number? value)                            (max 1 (+ value offset))
       (boolean? value)                           (not value)
-      (and is-key near)                          (format "%08x" (max 1 (+ (Long/parseLong value 16) offset)))
+      (and is-key near)                          (->> (+ (Long/parseLong value 16) offset)
+                                                      (max 1)
+                                                      (format "%08x"))
       :else                                      (random/pick rng (known k)))))
 
 (def ^:private reasons
@@ -112,7 +116,8 @@
     [(str "changed " (pr-str path) " to " (pr-str value))
      (cond-> edited
        (and out (= :in (first path))) (update :out merge (:in edited))
-       (and (= [:log :index] path) (= (:index log) (:effect log))) (assoc-in [:log :effect] value))]))
+       (and (= [:log :index] path) (= (:index log) (:effect log)))
+       (assoc-in [:log :effect] value))]))
 
 (defn- change-outcome
   "A success needs fields of its own, unless it only repeats the request."
@@ -169,7 +174,8 @@
         replacing (fn [[description call]] [description (conj others call)])
         [description edited]
         (case (random/weighted rng [[6 :field] [2 :outcome] [1 :drop] [1 :add]])
-          :field   (replacing (change-field rng (assoc known :run (distinct (map run calls))) target))
+          :field   (replacing (change-field rng (assoc known :run (distinct (map run calls)))
+                                            target))
           :outcome (if (= :section (:f target))
                      ["dropped" others]
                      (replacing (change-outcome rng target)))

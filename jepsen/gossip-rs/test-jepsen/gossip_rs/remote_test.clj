@@ -134,10 +134,13 @@
 
 (defn- drop-during
   "Calls `f` with a script, and drops the connection during that script's first run.
-  Returns the result or the exception, and how often the script ran."
+  Returns the result or the exception, and how often the script ran. The script outlives
+  its connection, so it also ends when the folder is deleted."
   [folder f]
   (let [runs   (io/file folder (str (random-uuid)))
-        script (str "echo >>" runs "; until [ -e " runs ".dropped ]; do sleep 0.05; done; echo end")
+        script (str "echo >>" runs "; "
+                    "while [ -e " runs " ] && [ ! -e " runs ".dropped ]; do sleep 0.05; done; "
+                    "echo end")
         result (future (try (f script) (catch Exception e e)))]
     (await! #(.exists runs))
     (drop-connection!)
@@ -325,7 +328,8 @@
 (deftest the-users-configuration-decides-about-a-host-key
   (with-server {}
     (fn [_]
-      (is (thrown-with-msg? Exception #"@unknown: its host key is unknown" (c/session "unknown"))))))
+      (is (thrown-with-msg? Exception #"@unknown: its host key is unknown"
+                            (c/session "unknown"))))))
 
 (deftest a-failed-command-is-described-in-one-line
   (is (= "n1: no such file (exit 2)"

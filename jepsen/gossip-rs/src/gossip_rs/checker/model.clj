@@ -120,7 +120,8 @@
       (= :lease-expired reason)                   (end-of-lease fenced at)
       valid-lease?                                (update fenced :lease
                                                           #(-> (lease/assume-live % at)
-                                                               (lease/with-holder (:worker request))))
+                                                               (lease/with-holder
+                                                                 (:worker request))))
       :else                                       shard)))
 
 ;; Effects
@@ -178,7 +179,9 @@
       (if (lease/held-by? lease value to) (update shard :lease lease/with-holder value) (wrong))
 
       :else
-      (if (lease/may-end-at? lease value) (update shard :lease lease/with-deadline value) (wrong)))))
+      (if (lease/may-end-at? lease value)
+        (update shard :lease lease/with-deadline value)
+        (wrong)))))
 
 (defn- observe
   "Compares each of the fields with the state, and fills in those that were unknown."

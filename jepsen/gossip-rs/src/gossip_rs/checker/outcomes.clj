@@ -36,7 +36,8 @@
   [has-op-ids? {:keys [f in from]}]
   (cond
     (and (h/run-mutations f) (not has-op-ids?)) [f (dissoc in :op-id :node)]
-    (:op-id in)                                 [f (select-keys in [:op-id :run :shard :worker :fence])]
+    (:op-id in)                                 [f (select-keys in [:op-id :run :shard :worker
+                                                                    :fence])]
     :else                                       from))
 
 (defn- ^:excuse first-successes
@@ -154,7 +155,8 @@
         clocked  (sort-by :to (filter shown outcomes))
         maxima   (map shown (h/running-maxima shown clocked))
         highest  (into (sorted-map) (map vector (map :to clocked) maxima))
-        by-order (into (sorted-map) (map (juxt :order :clock)) (filter #(and ordered? (:clock %)) outcomes))
+        by-order (into (sorted-map)
+                       (map (juxt :order :clock)) (filter #(and ordered? (:clock %)) outcomes))
         nearest  (fn [entries] (some-> entries first val))]
     (for [{:keys [from order clock], :as outcome} outcomes
           :let [granted  (:granted (:out outcome))

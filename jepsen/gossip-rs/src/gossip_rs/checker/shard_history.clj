@@ -84,7 +84,8 @@
         record (cond
                  (= [:read-shard :shard-not-found] [f reason]) [(absent (:shard in))]
                  reason                                        nil
-                 (= :read-shard f)                             [(merge (select-keys in [:shard]) out)]
+                 (= :read-shard f)                             [(merge (select-keys in [:shard])
+                                                                       out)]
                  (and (= :read-run f) (:shards out))
                  (concat (:shards out)
                          (map absent (remove (set (map :shard (:shards out))) shards))))]
@@ -99,7 +100,8 @@
   [outcome shard & {:as known}]
   (operation outcome shard :create
              {:response (merge {:shard  shard,    :status :active,  :fence :unknown, :lease nil
-                                :cursor :unknown, :ids    :unknown, :start :unknown, :end   :unknown}
+                                :cursor :unknown, :ids    :unknown, :start :unknown
+                                :end   :unknown}
                                known)}))
 
 (defn- heir
@@ -158,7 +160,8 @@
   each fence that lacks a response, one for each :lease-held, and one at each end."
   [ops]
   (let [values  (map :value ops)
-        fences  (filter number? (mapcat (juxt (comp :fence :request) (comp :fence :response)) values))
+        fences  (filter number?
+                        (mapcat (juxt (comp :fence :request) (comp :fence :response)) values))
         spanned (if (seq fences) (- (reduce max fences) (reduce min fences)) 0)
         granted (count (filter #(and (= :grant (:f %)) (not (:reason (:value %)))) ops))
         refused (count (filter #(= :lease-held (:reason %)) values))]

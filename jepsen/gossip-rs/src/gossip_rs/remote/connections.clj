@@ -43,7 +43,7 @@
 ;; Logging in
 
 (defn- explain
-  "What `ssh` has printed, in one line. Its warning about a changed key fills a screen."
+  "Shortens the errors of `ssh` to one line, because its warning about a changed key is long."
   [problem]
   (if (re-find #"Host key verification failed" problem)
     "its host key is unknown or has changed. Connect once with ssh to check it"

@@ -93,7 +93,8 @@
                      (sort-by (comp :index :log)))]
     (take 1 (for [[a b] (partition 2 1 entries)
                   :when (< (clock b) (clock a))]
-              (violation (str "the lease clock went back by " (- (clock a) (clock b)) " ms") a b)))))
+              (violation (str "the lease clock went back by " (- (clock a) (clock b)) " ms")
+                         a b)))))
 
 (defn check
   "Beliefs are checked only if `beliefs?`, because they depend on clock rates."
@@ -105,5 +106,6 @@
                               (for [[a b] (partition 2 1 leases)]
                                 (lease-overlap shard a b))
                               (when beliefs?
-                                (interval-overlaps shard (concat (beliefs leases) (sections calls)))))))
+                                (interval-overlaps shard
+                                                   (concat (beliefs leases) (sections calls)))))))
                   (h/by-shard calls))))

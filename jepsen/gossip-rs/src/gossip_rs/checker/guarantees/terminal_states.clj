@@ -118,12 +118,14 @@
 (defn- ^:check refused-retries
   "The op log keeps the response that ended a shard for as long as the run exists."
   [calls]
-  (for [[_ tries] (group-by (juxt :f :in) (filter #(and (shard-ends (:f %)) (:op-id (:in %))) calls))
+  (for [[_ tries] (group-by (juxt :f :in)
+                            (filter #(and (shard-ends (:f %)) (:op-id (:in %))) calls))
         success   (take 1 (filter h/ok? tries))
         retry     tries
         :when     (and (< (:to success) (:from retry))
                        (= :shard-terminal (first (:error retry))))]
-    (violation (str (h/shard retry) ": a retried " (name (:f retry)) " was refused") success retry)))
+    (violation (str (h/shard retry) ": a retried " (name (:f retry)) " was refused")
+               success retry)))
 
 (defn check
   "The checks that count are the requests to ended shards and runs: each was
