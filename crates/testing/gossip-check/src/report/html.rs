@@ -60,6 +60,7 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> S
     let input = TimelineInput { facts: &facts, faults, violations: &violations };
 
     let mut page = head(run, verdict, ops);
+    page.extend(summary.cause(verdict).map(|(title, causes)| list(title, &causes)));
     let _ = writeln!(page, "<h2>Linearizability</h2>\n<pre>{}\n</pre>", escape(&summary.headline.join("\n")));
     page.push_str(&checks(&summary));
     page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));

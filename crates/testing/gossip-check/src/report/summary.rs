@@ -4,7 +4,10 @@ use super::anomalies::{Anomaly, Role, anomalies, distinct};
 use super::properties::{Row, linearizability, table};
 use crate::guarantees::Invariant;
 use crate::history::{Op, OpType, seconds};
-use crate::judge::{Checker, Validity, Verdict};
+use crate::judge::{Checker, Doubt, Validity, Verdict};
+
+/// The number of node failures, and of other anomalies, that the text report shows.
+pub(super) const MAX_SHOWN: usize = 3;
 
 pub(super) struct Summary<'v> {
     pub(super) anomalies: Vec<Anomaly<'v>>,
@@ -26,6 +29,29 @@ impl<'v> Summary<'v> {
         }
         let headline = headline(verdict, &anomalies);
         Summary { anomalies, main_rows, other_rows, checkers: verdict.all_checkers(), headline }
+    }
+
+    pub(super) fn has_node_failure(&self) -> bool {
+        self.anomalies.iter().any(|anomaly| anomaly.role == Role::NodeFailure)
+    }
+
+    /// The title and the lines of the section that says why a run did not pass. It follows the header.
+    pub(super) fn cause(&self, verdict: &Verdict) -> Option<(&'static str, Vec<String>)> {
+        if self.has_node_failure() {
+            let failures = self.anomalies.iter().filter(|anomaly| anomaly.role == Role::NodeFailure).take(MAX_SHOWN);
+            let messages = failures.flat_map(|anomaly| &anomaly.findings).map(|finding| finding.message.to_owned());
+            return Some(("Node failures", messages.collect()));
+        }
+        let first = match self.anomalies.first().and_then(|anomaly| anomaly.findings.first()) {
+            Some(finding) => {
+                format!("{} failed: {}", finding.id().map_or(finding.checker, |id| id.id()), finding.message)
+            }
+            None => [Doubt::Unexplained, Doubt::TooLittleEvidence]
+                .into_iter()
+                .flat_map(|kind| verdict.doubts(kind))
+                .next()?,
+        };
+        Some(("First finding", vec![first]))
     }
 
     /// Says how many anomalies may only be consequences, if there are any.

@@ -49,7 +49,7 @@ fn lines(ops: &[Op]) -> Vec<String> {
 fn long_seed_is_separated_from_the_next_column() {
     let ops = [];
     let report = text(&RunInfo { seed: i64::MAX as u64, ..run() }, &judged(&ops), &ops);
-    assert!(report.contains("Seed: 9223372036854775807  Schedule: 9f3c"), "{report}");
+    assert!(report.contains("Seed: 9223372036854775807   Schedule: 9f3c"), "{report}");
 }
 
 #[test]
@@ -57,14 +57,16 @@ fn report_header_has_the_standard_layout() {
     let expected = [
         "JEPSEN REPORT — lease-exclusivity",
         "═════════════════════════════════",
-        "Nodes: 3            Duration: 60.0s        Concurrency: 10",
-        "Operations: 5 (5/0/0)                      Nemesis: pause-random-node",
-        "Result: FAIL        Seed: 1774             Schedule: 9f3c000000000000",
+        "Nodes: 3              Duration: 60.0s             Concurrency: 10",
+        "Operations: 5 (5 ok, 0 fail, 0 info)              Nemesis: pause-random-node",
+        "Result: FAIL          Seed: 1774                  Schedule: 9f3c000000000000",
         "",
-        "Linearizability:",
-        "  Valid history: no     Checker: wgl     Anomalies: 1",
+        "First finding:",
     ];
-    assert_eq!(lines(&bad())[..8], expected);
+    let lines = lines(&bad());
+    assert_eq!(lines[..7], expected);
+    assert!(lines[7].starts_with("  S2 failed: "), "{lines:#?}");
+    assert!(lines.contains(&"  Valid history: no     Checker: wgl     Anomalies: 1".to_owned()));
 }
 
 /// The status, count and anomalies in the row of the table with this title.
@@ -246,6 +248,6 @@ fn text_and_html_count_the_same_operations() {
                      {:process 0 :type :ok :f :unfinished :value nil :time 2}\n";
     let ops = read_str(unchecked).unwrap();
     let verdict = judge(&ops, &Options::default()).unwrap();
-    assert!(text(&run(), &verdict, &ops).contains("Operations: 1 (1/0/0)"));
+    assert!(text(&run(), &verdict, &ops).contains("Operations: 1 (1 ok, 0 fail, 0 info)"));
     assert!(html(&run(), &verdict, &ops, &[]).contains("</small> 1: 1 ok, 0 fail, 0 info"));
 }

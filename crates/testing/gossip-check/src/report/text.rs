@@ -13,7 +13,7 @@ use crate::judge::{Checker, Validity, Verdict};
 use lines::{WIDTH, list, section, shorten, wrap};
 
 /// The widths of the header's first two columns.
-const HEAD: [usize; 2] = [20, 23];
+const HEAD: [usize; 2] = [22, 28];
 
 /// Widths of the columns of the table, without the lines between them.
 const TABLE: [usize; 3] = [36, 13, 9];
@@ -33,6 +33,10 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
 
     let mut top = head(run, verdict, ops);
     top.push(String::new());
+    if let Some((title, causes)) = summary.cause(verdict) {
+        top.extend(section(title, &causes));
+        top.push(String::new());
+    }
     top.extend(section("Linearizability", &summary.headline));
     top.push(String::new());
     top.extend(table(&summary, verdict.validity, run.stored));
@@ -74,7 +78,7 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     let [all, ok, fail, info] = counts(ops);
     let nodes = format!("Nodes: {}", run.nodes.len());
     let duration = format!("Duration: {:.1}s", run.duration_s);
-    let operations = format!("Operations: {all} ({ok}/{fail}/{info})");
+    let operations = format!("Operations: {all} ({ok} ok, {fail} fail, {info} info)");
     let result = format!("Result: {}", verdict.validity.word());
     let seed = format!("Seed: {}", run.seed);
 
@@ -118,6 +122,10 @@ fn table(summary: &Summary<'_>, validity: Validity, has_html: bool) -> Vec<Strin
     let (passed, unchecked): (Vec<&Row>, Vec<&Row>) = named.into_iter().partition(|row| row.status.is_some());
     lines.extend(list("  Also passed: ", passed.iter().map(|row| row.property.title())));
 
+    if summary.has_node_failure() && has_html {
+        lines.push("  The checks assume that no node fails by itself. report.html has their notes.".to_owned());
+        return lines;
+    }
     // The reason why a row was not checked may be the reason for an unknown verdict.
     if has_html && validity != Validity::Unknown {
         lines.extend(list("  Also not checked: ", unchecked.iter().map(|row| row.property.title())));

@@ -17,6 +17,7 @@ const MAX_LINKS: usize = 100;
 enum Group {
     Knossos,
     Elle,
+    Histories,
     Timeline,
     Plots,
     Logs,
@@ -31,6 +32,7 @@ impl Group {
         match (&parts[..], extension) {
             (["knossos", ..], _) => Some(Self::Knossos),
             (["elle", ..], _) => Some(Self::Elle),
+            (["histories", ..], _) => Some(Self::Histories),
             (["report.html"], _) => None,
             (["timeline.html"], _) => Some(Self::Timeline),
             ([_], Some("png" | "svg")) => Some(Self::Plots),
@@ -44,6 +46,7 @@ impl Group {
         match self {
             Self::Knossos => "Knossos's pictures",
             Self::Elle => "Elle's explanations",
+            Self::Histories => "The checkers' histories",
             Self::Timeline => "Timeline",
             Self::Plots => "Plots",
             Self::Logs => "Logs",

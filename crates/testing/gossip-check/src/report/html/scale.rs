@@ -21,7 +21,11 @@ pub(super) struct Scale {
 
 impl Scale {
     pub(super) fn new(ops: &[Op]) -> Self {
-        let times = ops.iter().map(|op| op.time);
+        Self::spanning(ops.iter().map(|op| op.time))
+    }
+
+    /// The shortest axis that has all these times, in nanoseconds.
+    pub(super) fn spanning(times: impl Iterator<Item = i64> + Clone) -> Self {
         let from = times.clone().min().unwrap_or(0);
         Self { from, to: times.max().unwrap_or(0).max(from.saturating_add(1)) }
     }
@@ -47,7 +51,8 @@ impl Scale {
         let length = self.to.saturating_sub(self.from);
         let mut steps = (6..18).flat_map(|power| [1, 2, 5].map(|factor| factor * 10i64.pow(power)));
         let step = steps.find(|step| length / step < 12).unwrap_or(i64::MAX);
-        for time in (self.from / step..=self.to / step).map(|n| nanos(n * step)) {
+        let round_times = (self.from / step..=self.to / step).map(|n| n * step);
+        for time in round_times.filter(|time| self.from <= *time).map(nanos) {
             let x = self.x(time);
             let _ =
                 write!(svg, "<text class=\"axis\" text-anchor=\"middle\" x=\"{x:.1}\" y=\"{y:.0}\">{time} s</text>");

@@ -21,6 +21,20 @@ fn steps() -> Vec<TestStep> {
 }
 
 #[test]
+fn a_timeline_spans_the_life_of_its_shard_and_not_the_whole_run() {
+    let timelines = |ops: &[Op]| {
+        let page = html(&run(), &judge(ops, &Options::default()).unwrap(), ops, &[]);
+        page.split("<h2>").find(|section| section.starts_with("Leases")).unwrap().to_owned()
+    };
+    let mut steps = steps();
+    let short = history(&steps);
+    steps.push(TestStep::Nemesis("kill", Value::from(vec!["n1"])));
+    let mut long = history(&steps);
+    long.last_mut().unwrap().time = 600_000_000_000;
+    assert_eq!(timelines(&short), timelines(&long));
+}
+
+#[test]
 fn a_page_shows_leases_faults_and_violations() {
     let page = page(&steps(), &[]);
     assert!(page.starts_with("<!doctype html>") && page.ends_with("</html>\n"));

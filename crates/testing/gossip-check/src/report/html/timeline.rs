@@ -44,7 +44,6 @@ struct Bar {
 
 /// One drawing for each shard that was ever leased, first those with violations, and then the most contended.
 pub(super) fn timelines(input: &TimelineInput<'_, '_>) -> String {
-    let scale = Scale::new(input.facts.ops);
     let clock = LeaseClock::new(input.facts);
     let marked = marked_shards(input);
     let mut shards: Vec<(&Name<'_>, &Vec<Lease<'_>>)> =
@@ -55,7 +54,7 @@ pub(super) fn timelines(input: &TimelineInput<'_, '_>) -> String {
         let open = if n < MAX_EXPANDED { " open" } else { "" };
         let _ =
             write!(out, "<details{open}><summary>{} <small>{} leases</small></summary>", escape(shard), leases.len());
-        out.push_str(&timeline(input, shard, leases, &scale, &clock));
+        out.push_str(&timeline(input, shard, leases, &clock));
         out.push_str("</details>\n");
     }
     if let Some(left_out) = shards.get(MAX_SHARDS..).filter(|left_out| !left_out.is_empty()) {
@@ -79,22 +78,22 @@ fn marked_shards(input: &TimelineInput<'_, '_>) -> BTreeSet<String> {
     calls.filter_map(|call| call.shard().map(Name::into_owned)).collect()
 }
 
-fn timeline(
-    input: &TimelineInput<'_, '_>,
-    shard: &str,
-    leases: &[Lease<'_>],
-    scale: &Scale,
-    clock: &LeaseClock,
-) -> String {
+fn timeline(input: &TimelineInput<'_, '_>, shard: &str, leases: &[Lease<'_>], clock: &LeaseClock) -> String {
     let mut bars: Vec<Bar> = leases.iter().flat_map(|lease| lease_bars(lease, clock)).collect();
     bars.extend(section_bars(input.facts, shard));
     let left_out = bars.len().saturating_sub(MAX_BARS);
     bars.truncate(MAX_BARS);
 
+    // The axis spans the shard's own life, which is often a small part of the run.
+    let violations = violations_on(input, shard);
+    let bar_ends = bars.iter().flat_map(|bar| [bar.from, bar.to]).map(|seconds| (seconds * 1e9) as i64);
+    let scale = Scale::spanning(bar_ends.chain(violations.iter().map(|(_, (_, violation))| violation.time)));
+    let (first, last) = scale.range();
+
     let lanes = if bars.iter().any(|b| b.lane == 2) { 3 } else { 2 };
     let height = lane_top(lanes + 1);
     let mut svg = format!("<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">");
-    for &(from, to) in input.faults {
+    for &(from, to) in input.faults.iter().filter(|(from, to)| *from < last && first < *to) {
         let (x, width) = scale.stretch(from, to);
         let _ = write!(svg, "<rect class=\"fault\" x=\"{x:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{height:.0}\"/>");
     }
@@ -103,10 +102,10 @@ fn timeline(
     }
 
     for bar in &bars {
-        draw(&mut svg, bar, scale);
+        draw(&mut svg, bar, &scale);
     }
     scale.axis(&mut svg, height - 4.0);
-    scale.marks(&mut svg, violations_on(input, shard), 1.0);
+    scale.marks(&mut svg, violations, 1.0);
     svg.push_str("</svg>");
 
     if left_out > 0 {

@@ -13,6 +13,7 @@ fn the_sections_and_the_first_rows_are_in_order() {
     let parts = [
         "JEPSEN REPORT",
         "Result: FAIL",
+        "First finding:",
         "Linearizability:",
         "Valid history: no",
         "│ Lease exclusivity (S1)",
@@ -147,7 +148,8 @@ fn the_earliest_anomalies_are_shown_and_the_rest_are_counted() {
     let report = text(&run(), &verdict, &ops);
     let shown: Vec<&str> = report.lines().filter_map(|line| line.strip_prefix("    VIOLATION A1: ")).collect();
     assert_eq!(shown, ["late by 1 s", "late by 2 s", "late by 3 s"]);
-    assert!(report.contains("Node failures:\n  n1 ended by itself\n"), "{report}");
+    let (_, below_header) = report.split_once("\n\n").unwrap();
+    assert!(below_header.starts_with("Node failures:\n  n1 ended by itself\n"), "{report}");
     assert!(report.contains("Not shown: 498 anomalies. See report.html"), "{report}");
     assert!(row(&report, "Availability").starts_with("FAIL|499|499 anomalies"), "{report}");
 

@@ -1,15 +1,13 @@
 //! The part of the text report that shows the earliest anomalies.
 
-use super::lines::{section, wrap};
+use super::lines::wrap;
 use crate::guarantees::Invariant;
 use crate::history::Op;
 use crate::judge::{Finding, Verdict};
 use crate::report::anomalies::{Anomaly, Role, distinct};
 use crate::report::excerpt::{Excerpt, Kind, Line};
-use crate::report::summary::{Summary, count_of_anomalies};
+use crate::report::summary::{MAX_SHOWN, Summary, count_of_anomalies};
 
-/// The number of node failures, and of other anomalies, that are shown.
-const MAX_SHOWN: usize = 3;
 /// The lines that are kept free for the section's title and its end.
 const MARGIN: usize = 3;
 /// The lines that a long excerpt keeps at its start, which often has the cause.
@@ -19,7 +17,7 @@ const KEPT_LAST: usize = 10;
 /// Aligns the continuation of an excerpt's line with the operation's name.
 const OP_INDENT: usize = 20;
 
-/// `Node failures` and `Failing operations`, if there are any. Without the HTML, a list of all violations follows.
+/// `Failing operations`, if there are any. Without the HTML, a list of all violations follows.
 /// The first anomaly is always shown, and others as far as `room` lines allow.
 pub(super) fn sections(
     summary: &Summary<'_>,
@@ -36,10 +34,8 @@ pub(super) fn sections(
     let with_role = |roles: &'static [Role]| {
         anomalies.iter().enumerate().filter(|(_, anomaly)| roles.contains(&anomaly.role)).take(MAX_SHOWN)
     };
-    let of_nodes = with_role(&[Role::NodeFailure]).flat_map(|(_, anomaly)| &anomaly.findings);
-    let node_failures: Vec<String> = of_nodes.map(|finding| finding.message.to_owned()).collect();
+    let node_failures = with_role(&[Role::NodeFailure]).count();
     let mut lines = vec![String::new()];
-    lines.extend(section("Node failures", &node_failures));
 
     let mut shown = 0;
     for (position, anomaly) in with_role(&[Role::Loss, Role::Independent]) {
@@ -53,8 +49,8 @@ pub(super) fn sections(
         shown += 1;
     }
 
-    if has_html && shown + node_failures.len() < anomalies.len() {
-        let rest = count_of_anomalies(anomalies.len() - shown - node_failures.len());
+    if has_html && shown + node_failures < anomalies.len() {
+        let rest = count_of_anomalies(anomalies.len() - shown - node_failures);
         lines.push(format!("  Not shown: {rest}. See report.html, which has all."));
     }
     lines.extend(summary.consequences().map(|line| format!("  {line}")));
