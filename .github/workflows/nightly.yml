@@ -20,9 +20,6 @@ jobs:
     env:
       NIGHTLY_SEED: ${{ inputs.seed }}
       NIGHTLY_OUT: target/nightly/ci
-      # A runner's four processors are two cores.
-      JEPSEN_CLUSTERS: "2"
-      NIGHTLY_JOBS: "3"
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/toolchains

@@ -43,9 +43,6 @@ jobs:
     runs-on: ubuntu-24.04
     # GitHub's limit is 360.
     timeout-minutes: 350
-    env:
-      # A runner's four processors are two cores.
-      JEPSEN_CLUSTERS: "2"
     steps:
       - name: Free disk space, because a runner guarantees only 14 GB
         if: runner.environment == 'github-hosted'

@@ -69,8 +69,6 @@ jobs:
     env:
       NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
       NIGHTLY_OUT: target/nightly/${{ matrix.name }}
-      # A runner's four processors are two cores.
-      JEPSEN_CLUSTERS: "2"
     steps:
       - name: Free disk space, because a runner guarantees only 14 GB
         if: runner.environment == 'github-hosted'
