@@ -45,6 +45,7 @@ fuzz: ## Fuzz each parser for five minutes (ARGS= names of targets); needs a C++
 	CARGO="$(CARGO)" tools/fuzz $(ARGS)
 
 jepsen: ## Build, start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
+	@docker/check-names $(ARGS)
 	@docker/doctor --engine
 	programs=$$(CARGO="$(CARGO)" docker/programs "$$(tools/programs profile $(ARGS))") && GOSSIP_BIN_DIR=$$programs jepsen/gossip-rs/bin/run test $(ARGS)
 

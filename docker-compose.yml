@@ -32,6 +32,9 @@ services:
       context: docker/node
       args:
         BASE: ${GOSSIP_NODE_BASE:-debian:trixie-slim}
+      labels: &sources
+        # See docker/up.
+        gossip-rs.sources: ${GOSSIP_IMAGE_SOURCES:-}
     hostname: n1
     networks: { jepsen: { ipv4_address: "${GOSSIP_NET:-10.57.0}.11" } }
   n2:
@@ -59,6 +62,7 @@ services:
       context: docker/control
       args:
         BASE: ${GOSSIP_CONTROL_BASE:-debian:trixie-slim}
+      labels: *sources
     init: true
     hostname: control
     stop_grace_period: 1s

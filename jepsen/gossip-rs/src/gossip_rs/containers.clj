@@ -3,9 +3,11 @@
   which the host can reach although it cannot resolve their names."
   (:require
    [clojure.java.io :as io]
+   [clojure.java.shell :as shell]
    [clojure.string :as str]
    [gossip-rs.programs :as programs])
   (:import
+   (java.io IOException)
    (java.net InetAddress NetworkInterface)))
 
 (def key-file
@@ -33,6 +35,16 @@
         (when (.isFile file)
           (parse-network (slurp file)))
         "10.57.0")))
+
+(defn running?
+  "Whether Docker runs the nodes, even if this machine cannot reach them."
+  []
+  (try
+    (let [compose            (str (io/file programs/repo "docker/compose"))
+          {:keys [exit out]} (shell/sh compose "exec" "-T" "n1" "hostname")]
+      (and (zero? exit) (= "n1" (str/trim out))))
+    (catch IOException _
+      false)))
 
 (defn- local-addresses
   []

@@ -3,6 +3,7 @@
   checks everything that can be checked without Jepsen."
   (:require
    [clojure.string :as str]
+   [gossip-rs.containers :as containers]
    [gossip-rs.custom :as custom]
    [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.hosts :as hosts]
@@ -28,6 +29,14 @@
     (or (seq nodes)
         (usage-error! "--nodes-file " file ": it names no node"))))
 
+(defn- refuse-nodes!
+  "Ends the command because these nodes are missing. No names stand for the default ones."
+  [names & message]
+  (if (and (every? #(re-matches #"n[1-5]" %) names) (containers/running?))
+    (usage-error! "the containers are running, but this machine cannot reach them, as with"
+                  " rootless Docker or Docker Desktop. Use bin/run instead of lein run")
+    (apply usage-error! message)))
+
 (defn- with-nodes
   "From here on, :nodes are the servers' ids. Only SSH uses the :ssh-names."
   [{:keys [nodes node nodes-file], :as options}]
@@ -36,13 +45,13 @@
         addresses (map hosts/address names)
         ids       (hosts/ids names)]
     (when (empty? names)
-      (usage-error! "none of n1 to n5 exists. Start them with docker/up,"
-                    " or name others with --nodes"))
+      (refuse-nodes! [] "none of n1 to n5 exists. Start them with docker/up,"
+                     " or name others with --nodes"))
     (when-not (apply distinct? names)
       (usage-error! "--nodes: a node is named more than once"))
     (when-let [unknown (seq (remove (zipmap names addresses) names))]
-      (usage-error! "--nodes: no such host: " (str/join ", " unknown)
-                    ". docker/up starts n1 to n5"))
+      (refuse-nodes! unknown "--nodes: no such host: " (str/join ", " unknown)
+                     ". docker/up starts n1 to n5"))
     ;; A partition needs the address from which a node connects to the others.
     (when-not (apply = (map hosts/ipv6? addresses))
       (usage-error! "--nodes: the addresses must all be IPv4, or all IPv6: "
@@ -67,8 +76,8 @@
   [names]
   (let [seconds (if (some hosts/container names) 60 3)]
     (when-let [missing (seq (hosts/await-ssh names seconds))]
-      (usage-error! "no SSH on " (str/join ", " missing) " within " seconds
-                    " s. docker/up starts the containers, and --nodes selects fewer"))))
+      (refuse-nodes! missing "no SSH on " (str/join ", " missing) " within " seconds
+                     " s. docker/up starts the containers, and --nodes selects fewer"))))
 
 (defn- with-jepsen-options
   [{:keys [nodes ssh-names concurrency], :as options}]

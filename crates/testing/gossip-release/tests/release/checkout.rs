@@ -57,6 +57,7 @@ impl Checkout {
         checkout.script("target/client-sim/release/gossip-client-sim", &sweep_result("PASS", ""));
         checkout.script("tools/dist", DIST);
         checkout.script("docker/doctor", "true");
+        checkout.script("docker/check-names", "true");
         checkout.write("tracked", "");
         checkout.expect(0, "git init -q && git add tracked");
         checkout.commit();

@@ -255,13 +255,16 @@ fn make_jepsen_passes_its_arguments_on_and_fails_unless_the_run_passes() {
 }
 
 #[test]
-fn make_jepsen_builds_nothing_without_docker() {
+fn make_jepsen_builds_nothing_without_docker_or_for_an_unknown_name() {
     let checkout = checkout();
     checkout.script("path/cargo", "touch built");
     checkout.script("docker/doctor", "[[ $* != --engine ]]");
     checkout.expect(2, "make jepsen");
     assert!(!checkout.path("built").exists());
     checkout.script("docker/doctor", "true");
+    checkout.script("docker/check-names", "[[ $* != *typo* ]]");
+    checkout.expect(2, "make jepsen ARGS='--workload typo'");
+    assert!(!checkout.path("built").exists());
     checkout.script("jepsen/gossip-rs/bin/run", "test -e built");
     checkout.expect(0, "make jepsen");
 }
