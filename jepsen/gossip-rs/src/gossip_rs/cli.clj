@@ -5,6 +5,7 @@
    [clojure.tools.logging :refer [fatal info]]
    [gossip-rs.certs :as certs]
    [gossip-rs.checker.nodes :as nodes]
+   [gossip-rs.client.connection :as connection]
    [gossip-rs.containers :as containers]
    [gossip-rs.core :as core]
    [gossip-rs.db :as db]
@@ -93,6 +94,8 @@
       (let [results (:results (run-quietly! test))]
         (when-not (false? (:valid? results))
           (db/discard-data! test))
+        (when (:leave-db-running? test)
+          (println "The nodes keep running at" (connection/endpoints test (:nodes test))))
         (print-report test results))
       (catch Throwable e
         (if (error/usage-error? e)

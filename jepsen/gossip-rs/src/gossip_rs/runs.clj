@@ -65,6 +65,10 @@
   (let [compact (update test :start-time #(.format compact-format %))]
     (apply url (if (.exists (store/path compact)) compact test) names)))
 
+(defn- row-with-report
+  [row test]
+  (conj (row test) [:td [:a {:href (web/url test "report.html")} "report.html"]]))
+
 (def ^:private own-host
   "An IP address or localhost, with any port."
   #"(?i)(localhost\.?|\d+(\.\d+){3}|\[[\da-f:.]+\])(:\d*)?")
@@ -83,7 +87,9 @@
   "Runs Jepsen's web server until the JVM ends."
   [{:keys [host port]}]
   (let [run (get-in (cli/serve-cmd) ["serve" :run])]
-    (with-redefs [web/app        (partial refuse-foreign-host web/app)
-                  web/parse-time parse-time
-                  web/url        (partial link-to-existing-folder web/url)]
+    (with-redefs [web/app         (partial refuse-foreign-host web/app)
+                  web/parse-time  parse-time
+                  web/test-header (constantly (conj (web/test-header) [:th "Report"]))
+                  web/test-row    (partial row-with-report web/test-row)
+                  web/url         (partial link-to-existing-folder web/url)]
       (run {:options {:ip host, :port port}}))))

@@ -62,13 +62,15 @@
                     (runs/serve! {}))
             links (map second (re-seq #"\"/files/([^\"]*)/results\.edn\"" page))]
         (is (= (map web/url-encode-path-components (reverse folders))
-               links))))))
+               links))
+        (is (= (count folders) (count (re-seq #"/report\.html\"" page))))))))
 
 (deftest the-server-refuses-foreign-host-names
   (with-runs
     (fn [_]
       (let [status   #(:status (web/app {:uri "/", :headers {"host" %}}))
-            hosts    ["localhost:8080" "127.0.0.1" "[::1]:8080" "example.org" "127.0.0.1.example.org"]
+            hosts    ["localhost:8080" "127.0.0.1" "[::1]:8080" "example.org"
+                      "127.0.0.1.example.org"]
             statuses (fn [_] (mapv status hosts))]
         (with-redefs [cli/serve-cmd (constantly {"serve" {:run statuses}})]
           (is (= [200 200 200 403 403] (runs/serve! {}))))))))

@@ -6,6 +6,7 @@
   list. The first child of a split starts with its parent's ids, which are
   removed here. An id from any other shard is a violation by itself."
   (:require
+   [clojure.java.io :as io]
    [clojure.string :as str]
    [clojure.tools.logging :refer [warn]]
    [elle.list-append :as list-append]
@@ -83,8 +84,8 @@
            (apply h/violation "L" (str "checkpoint lists show " (name type)))))))
 
 (defn check
-  "Explains anomalies in `directory`, unless that is nil."
-  [history directory]
+  "Stores the transactions and explains anomalies in the run's `folder`, unless that is nil."
+  [history folder]
   (let [calls   (h/merge-retries (h/calls history))
         appends (filter appended-id calls)
         writers (into {} (map (juxt appended-id h/shard)) appends)
@@ -95,8 +96,9 @@
                   (analyze txns)
                   {:valid? :unknown, :cause "no checkpoint succeeded", :too-little-evidence? true})
         found   (into foreign (anomaly-violations txns result))]
-    (when (and directory (false? (:valid? result)))
-      (draw! txns directory))
+    (subhistory/store! (subhistory/history txns) folder "elle.edn")
+    (when (and folder (false? (:valid? result)))
+      (draw! txns (io/file folder "elle")))
     (cond-> (assoc result
                    :transactions (count txns)
                    :foreign foreign
@@ -109,4 +111,4 @@
   []
   (reify checker/Checker
     (check [_ test history _]
-      (check history (.getCanonicalPath (store/path! test "elle"))))))
+      (check history (.getCanonicalPath (store/path! test))))))

@@ -59,12 +59,13 @@
 
 (defn- draw!
   "Draws an anomaly. Returns the picture's path in the run's folder, or nil."
-  [directory shard history analysis]
-  (let [file (io/file directory (str (str/replace shard #"[^\w~.-]" "_") ".svg"))]
+  [folder shard history analysis]
+  (let [path (str "knossos/" (subhistory/file-name shard "svg"))
+        file (io/file folder path)]
     (try
       (io/make-parents file)
       (report/render-analysis! history (update analysis :final-paths #(take 10 %)) file)
-      (str (.getName (io/file directory)) "/" (.getName file))
+      path
       (catch Throwable e
         (warn e "could not draw the anomaly of" shard)))))
 
@@ -96,9 +97,10 @@
     [(ops (:process (or (:op step) op))) (:msg (:model step))]))
 
 (defn- check-subject
-  [{:keys [kind title init ops]} timeout-ms directory]
+  [{:keys [kind title init ops]} timeout-ms folder draw?]
   (let [history  (subhistory/history ops)
         analysis (analyze (->Subject kind init 0) history timeout-ms)]
+    (subhistory/store! history folder "knossos" (subhistory/file-name title "edn"))
     (if (false? (:valid? analysis))
       (let [[{:keys [call]} why] (culprit ops analysis)]
         (assoc (h/violation "L"
@@ -107,7 +109,8 @@
                                  (some->> why (str ": ")))
                             call)
                :valid? false
-               :picture (some-> directory (draw! title history analysis))))
+               :picture (when (and folder draw?)
+                          (draw! folder title history analysis))))
       (select-keys analysis [:valid?]))))
 
 (defn- summary
@@ -123,17 +126,18 @@
   (let [shards (shard-history/by-shard calls outcomes)
         uses   (frequencies (map second (keys shards)))]
     (concat (for [[[run shard] subject] shards]
-              (assoc subject :kind :shard, :title (str (when (< 1 (uses shard)) (str run "/")) shard)))
+              (assoc subject
+                     :kind :shard
+                     :title (str (when (< 1 (uses shard)) (str run "/")) shard)))
             (for [[run subject] (run/by-run outcomes)]
               (assoc subject :kind :run, :title (str "run " run))))))
 
 (defn- check-subjects
   "Returns {title result}. Drawing is slow, so only three anomalies are drawn."
-  [subjects timeout-ms directory]
+  [subjects timeout-ms folder]
   (let [pictures (volatile! 0)]
     (reduce (fn [results subject]
-              (let [result (h/attempt #(check-subject subject timeout-ms
-                                                      (when (< @pictures 3) directory)))
+              (let [result (h/attempt #(check-subject subject timeout-ms folder (< @pictures 3)))
                     done   (inc (count results))]
                 (when (false? (:valid? result))
                   (vswap! pictures inc))
@@ -146,22 +150,23 @@
 (defn- order-violation
   [[earlier later]]
   (h/violation "L"
-               (str "the response to this " (name (:f earlier)) " is from before the log entry of a "
-                    (name (:f later)) " that had already returned")
+               (str "the response to this " (name (:f earlier))
+                    " is from before the log entry of a " (name (:f later))
+                    " that had already returned")
                earlier
                later))
 
 (defn check
-  "Gives each shard and run `timeout-ms`. It draws anomalies into `directory`, unless
-  that is nil."
-  [history timeout-ms directory]
+  "Gives each shard and run `timeout-ms`. It stores their histories and draws anomalies
+  in the run's `folder`, unless that is nil."
+  [history timeout-ms folder]
   (let [calls      (h/calls history)
         outcomes   (outcomes/outcomes calls)
         misordered (some-> (outcomes/misordered outcomes) order-violation)
         subjects   (cond->> (subjects calls outcomes)
                      (not misordered) (map #(update % :ops with-turns)))
         kinds      (frequencies (map :kind subjects))
-        results    (check-subjects subjects timeout-ms directory)
+        results    (check-subjects subjects timeout-ms folder)
         having     (fn [verdict] (filter #(= verdict (:valid? (val %))) results))
         anomalies  (into (sorted-map) (having false))
         violations (cond-> (vec (vals anomalies))
@@ -184,4 +189,4 @@
   []
   (reify checker/Checker
     (check [_ test history _]
-      (check history 20000 (store/path test "knossos")))))
+      (check history 20000 (store/path test)))))

@@ -1,10 +1,13 @@
 (ns gossip-rs.checker.elle-test
   (:require
+   [clojure.edn :as edn]
+   [clojure.java.io :as io]
    [clojure.test :refer [deftest is]]
    [elle.list-append :as list-append]
    [elle.viz :as viz]
    [gossip-rs.checker.elle :as elle]
-   [gossip-rs.fixtures :as fixtures]))
+   [gossip-rs.fixtures :as fixtures]
+   [jepsen.history :as jepsen-history]))
 
 (defn- history
   "Two checkpoints, and then a read of each of these lists."
@@ -17,6 +20,13 @@
 
 (deftest a-violation-has-the-calls-of-its-anomaly
   (is (= [[3 5]] (map :at (:violations (elle/check (history [1] [1 2]) nil))))))
+
+(deftest the-stored-transactions-show-the-same-anomaly
+  (fixtures/with-folder
+    (fn [folder]
+      (elle/check (history [1] [1 2]) folder)
+      (let [ops (edn/read-string (str "[" (slurp (io/file folder "histories/elle.edn")) "]"))]
+        (is (false? (:valid? (list-append/check (jepsen-history/history ops)))))))))
 
 (deftest the-verdict-does-not-depend-on-graphviz
   (fixtures/with-folder

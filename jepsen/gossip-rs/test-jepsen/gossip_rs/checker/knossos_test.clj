@@ -1,5 +1,7 @@
 (ns gossip-rs.checker.knossos-test
   (:require
+   [clojure.edn :as edn]
+   [clojure.java.io :as io]
    [clojure.java.io :as io]
    [clojure.test :refer [deftest is]]
    [gossip-rs.checker.guarantees :as guarantees]
@@ -37,7 +39,7 @@
   (fixtures/with-folder
     (fn [folder]
       (let [history     (fixtures/sequential-history held (grant "b" 2 50))
-            [violation] (:violations (knossos/check history 5000 (io/file folder "knossos")))]
+            [violation] (:violations (knossos/check history 5000 folder))]
         (is (= "s: no order explains this acquire: it must be refused with lease-held"
                (:message violation)))
         (is (= [3] (:at violation)))
@@ -53,6 +55,16 @@
         valid?  #(:valid? (knossos/check (fixtures/sequential-history % renewal retry) 5000 nil))]
     (is (true? (valid? (assoc held :log {:index 1, :effect 1, :clock 10}))))
     (is (false? (valid? refused)))))
+
+(deftest the-history-of-each-shard-is-stored
+  (fixtures/with-folder
+    (fn [folder]
+      (let [read {:f :read-shard, :in {:shard "a/b"}, :out {:status :active}}
+            file (io/file folder "histories/knossos/a_b.edn")]
+        (knossos/check (fixtures/sequential-history read) 5000 folder)
+        (is (= ["a/b"] (for [op    (edn/read-string (str "[" (slurp file) "]"))
+                             :when (= :ok (:type op))]
+                         (:shard (:response (:value op))))))))))
 
 (deftest an-empty-history-is-too-little-evidence
   (is (= [:unknown true] ((juxt :valid? :too-little-evidence?) (knossos/check [] 5000 nil)))))
