@@ -2,13 +2,13 @@
   "Cuts or degrades links between nodes. Clients can still reach every node.
 
   A step's :cut is the shape of the partition, and :how is :drop, [:tear bytes],
-  [:delay ms] or [:throttle bytes-per-second]. The last two need netem. Where the
+  [:delay ms] or [:throttle bytes-per-second]. A delay needs netem. Where the
   kernel lacks it, packet loss replaces them, and the report says so."
   (:require
    [clojure.string :as str]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.faults :as faults]
-   [gossip-rs.hosts :as hosts]
+   [gossip-rs.nemesis.shaping :as shaping]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
    [jepsen.control :as c]))
@@ -81,7 +81,7 @@
                    "-j" "DROP"])))
 
 (defn clear-chain!
-  "Removes a chain from the current node."
+  "Removes a chain from the current node. Returns the listing of its rules."
   [chain]
   (node/repeatable-sh (remove-chain chain) "true"))
 
@@ -101,41 +101,19 @@
            (str/join " && ")
            node/sh))))
 
-;; netem
+;; Slow links
 
-(def ^:private qdisc
-  "The handle of our queueing discipline, so that no other one is removed."
-  "77:")
+(def ^:private handle "77:")
 
-(defn tc-filter
-  "The command that sends the packets for an address to a class of the device $dev."
-  [parent address class-id]
-  (str "tc filter add dev $dev parent " parent
-       (if (hosts/ipv6? address) " protocol ipv6 u32 match ip6" " protocol ip u32 match ip")
-       " dst " address " flowid " class-id "; "))
-
-(defn- netem-script
-  "Sends the packets for these addresses through netem, in a fourth band that
-  other traffic does not use."
-  [[kind amount] addresses]
-  (str "set -e; "
-       "dev=$(ip -o route get " (first addresses) " | grep -oP 'dev \\K\\S+'); "
-       "tc qdisc add dev $dev root handle " qdisc " prio bands 4; "
-       "tc qdisc add dev $dev parent " qdisc "4 netem "
-       (case kind
-         :delay    (str "delay " amount "ms; ")
-         :throttle (str "rate " amount "bps; "))
-       (str/join (map #(tc-filter qdisc % (str qdisc "4")) addresses))))
-
-(defn- add-netem!
-  "Returns the links that could not be slowed down, for lack of netem."
-  [test cut how]
+(defn- slow-down!
+  "Returns the links that could not be slowed down."
+  [test cut discipline]
   (let [by-sender (group-by first cut)
         shape!    (fn [test node]
                     (let [links  (by-sender node)
                           script (->> (map second links)
                                       (map (partial connection/address test))
-                                      (netem-script how))]
+                                      (shaping/script handle discipline))]
                       (when-not (node/succeeds? :bash :-c script)
                         links)))]
     (mapcat val (c/on-nodes test (keys by-sender) shape!))))
@@ -147,7 +125,7 @@
   and tc."
   [listing]
   (->> [#"(?m)^\s*(\d+)\s+\d+\s+(?:DROP|REJECT)\b"
-        #"qdisc netem .*\n\s*Sent \d+ bytes (\d+) pkt"]
+        #"qdisc (?:netem|tbf) .*\n\s*Sent \d+ bytes (\d+) pkt"]
        (mapcat #(re-seq % listing))
        (map (comp parse-long second))
        (reduce +)))
@@ -155,20 +133,23 @@
 (defn- clear-node!
   "Removes our rules from the current node. Returns how many packets they matched."
   [_ _]
-  (packet-count
-    (node/repeatable-sh (remove-chain partition-chain)
-                        "for dev in $(tc qdisc 2>/dev/null"
-                        " | grep -oP 'prio " qdisc " dev \\K\\S+'); do "
-                        "tc -s qdisc show dev $dev; tc qdisc del dev $dev root; done")))
+  (+ (packet-count (clear-chain! partition-chain))
+     (packet-count (shaping/clear! handle))))
 
-(defn- cut-links!
+(defn cut-links!
+  "Cuts or degrades these links. Returns a :note if it used a substitute."
   [test cut how]
-  (let [kind (if (vector? how) (first how) how)]
-    (if (#{:drop :tear} kind)
-      (add-filters! test partition-chain cut kind)
-      (when-let [unshaped (seq (add-netem! test cut how))]
+  (let [[kind amount] (if (vector? how) how [how])]
+    (if-let [discipline ({:delay shaping/latency, :throttle shaping/throttle} kind)]
+      (when-let [unshaped (seq (slow-down! test cut (discipline amount)))]
         (add-filters! test partition-chain unshaped :loss)
-        {:note "slow links were replaced by 20 % packet loss, for lack of netem"}))))
+        {:note (str "20 % packet loss replaced the " (name kind) " of links, which tc refused")})
+      (add-filters! test partition-chain cut kind))))
+
+(defn mend-links!
+  "Repairs all links. Returns how many packets their faults had hit."
+  [test]
+  (reduce + (vals (c/on-nodes test clear-node!))))
 
 (defn- start!
   [test {{shape :cut, how :how} :value, :as op}]
@@ -178,7 +159,7 @@
 
 (defn- stop!
   [test _]
-  (when (zero? (reduce + (vals (c/on-nodes test clear-node!))))
+  (when (zero? (mend-links! test))
     (step/no-effect! "no rule matched a packet")))
 
 (defn package

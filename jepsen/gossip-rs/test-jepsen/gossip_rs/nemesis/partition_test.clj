@@ -26,12 +26,14 @@
        :drop true  "-p tcp --dport 7000 -j DROP"))
 
 (deftest matched-packets-are-counted
-  (is (= 21 (partition/packet-count
+  (is (= 23 (partition/packet-count
               (str/join "\n" ["Chain INPUT (policy ACCEPT 900 packets, 80 bytes)"
                               "    pkts      bytes target     prot opt in     out"
                               "      12     1200 DROP       all  --  *      *"
                               "       5      300 REJECT     tcp  --  *      *"
-                              "qdisc prio 77: root refcnt 2 bands 4"
+                              "qdisc htb 77: root refcnt 2"
                               " Sent 9000 bytes 90 pkt (dropped 0)"
+                              "qdisc tbf 8002: parent 77:2 rate 32Kbit burst 8Kb lat 50ms"
+                              " Sent 200 bytes 2 pkt (dropped 0)"
                               "qdisc netem 8001: parent 77:4 limit 1000 delay 50ms"
                               " Sent 400 bytes 4 pkt (dropped 0)"])))))
