@@ -50,7 +50,8 @@ impl Effect {
     /// The effects that keep a node from exchanging messages with its peers.
     pub const DISCONNECTING: [Effect; 3] = [Effect::StopsNode, Effect::PausesNode, Effect::CutsLinks];
 
-    /// The effects that a [custom](Fault::Custom) step can declare.
+    /// The effects that a [custom](Fault::Custom) step can declare. A nemesis in Clojure with other effects records
+    /// the ops of the built-in fault that has them, and adds its `:name`.
     pub const DECLARABLE: [Effect; 2] = [Effect::RestartsNode, Effect::InterruptsNode];
 
     /// The keyword in `gossip-verify catalog`.
@@ -175,6 +176,11 @@ pub(crate) fn confirming_stop(f: &str) -> Option<&'static str> {
 
 pub(crate) fn is_custom(op: &Op) -> bool {
     op.f == Fault::Custom.start()
+}
+
+/// The name of the nemesis in Clojure that executed this op, if any.
+pub(crate) fn custom_name(op: &Op) -> Option<&str> {
+    op.ext.get("name").or(op.value.get("name"))?.name()
 }
 
 /// Whether this op is a custom step that declares any of these effects.

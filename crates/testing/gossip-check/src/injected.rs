@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::facts::is_of_service;
-use crate::faults::{Effect, Fault as Kind, HEAL, completes, confirming_stop, declares, is_custom, starts, stops};
-use crate::history::{Name, Op, Process, Value, name};
+use crate::faults::{
+    Effect, Fault as Kind, HEAL, completes, confirming_stop, custom_name, declares, is_custom, starts, stops,
+};
+use crate::history::{Name, Op, Process, name};
 
 /// A fault that took place.
 struct Fault<'a> {
@@ -22,7 +24,7 @@ impl Fault<'_> {
         if is_of_workers(self.op) {
             return Some("pause-workers");
         }
-        self.op.value.get("name").and_then(Value::name).or(Kind::started_by(&self.op.f).map(Kind::name))
+        custom_name(self.op).or(Kind::started_by(&self.op.f).map(Kind::name))
     }
 
     /// Whether a record of the step that ended the fault says that it had no effect.

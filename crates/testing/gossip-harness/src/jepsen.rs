@@ -56,7 +56,7 @@ pub(crate) fn plan(spec: &Spec) -> u8 {
             spec.workload.name(),
             spec.nemesis.name(),
             spec.seed,
-            spec.workload.lease_ms(),
+            spec.lease_ms(),
             run.digest()
         ),
         format!(":must-overlap? {}", spec.must_overlap()),

@@ -103,6 +103,16 @@ pub enum Damage {
         /// The new length, in thousandths of the written bytes.
         at: u64,
     },
+    /// Another block of the file is copied over one block, as by a misdirected write.
+    Copy {
+        /// An offset in the overwritten block, in thousandths of the written bytes.
+        at: u64,
+    },
+    /// An earlier version of one block is put back, as if the later writes were lost.
+    Restore {
+        /// Selects the block, in thousandths of those that have changed.
+        at: u64,
+    },
 }
 
 /// The nodes whose syncs become slow.
@@ -132,6 +142,8 @@ pub struct CustomStep {
     pub name: Option<String>,
     /// How many such steps precede this one.
     pub round: u64,
+    /// The time that the schedule leaves for the step. A fault that is started and stopped lasts this long.
+    pub millis: u64,
     /// The nodes that the step may affect.
     pub nodes: Vec<FaultTarget>,
     /// What the checker must excuse on those nodes.

@@ -7,6 +7,7 @@
    [gossip-rs.lost-connections :as lost-connections]
    [gossip-rs.nemesis :as nemesis]
    [gossip-rs.nemesis.heal :as heal]
+   [gossip-rs.nemesis.net :as net]
    [gossip-rs.nemesis.reconfigure :as reconfigure]
    [gossip-rs.os :as os]
    [gossip-rs.remote :as remote]
@@ -46,6 +47,7 @@
          (gen/clients (:read-generator workload))
          (gen/clients (:views-generator workload))
          (gen/clients (:last-generator workload)))
+       ((:wrap-generator workload identity))
        generator/unchanged-while-pending
        generator/track-unanswered
        (generator/until :abort?)))
@@ -87,7 +89,8 @@
             :nonserializable-keys [:recording]
             :os          (os/os)
             :db          (db/db (concat (:hooks faults) (:hooks workload)))
-            :client      ((:wrap-client faults) client)
+            :net         (net/net)
+            :client      ((:wrap-client faults) ((:wrap-client workload) client))
             :nemesis     (:nemesis faults)
             :generator   [share-history-writer! (generator opts workload)]
             :checker     (lost-connections/checker (:checkers workload) (:perf faults))})))

@@ -1,7 +1,12 @@
 (ns gossip-rs.custom
   "Finds and plans the nemeses that are written in Clojure alone. Each is a
   namespace `gossip-rs.nemesis.custom.NAME`, whose function `package` takes the
-  run's settings and returns:
+  run's settings. For a fault that is started and stopped, it returns:
+
+    :nemesis  a Jepsen nemesis that responds to :start and :stop
+    :effects  those of one built-in fault, such as #{:cuts-links}
+
+  For an action that ends by itself, it returns:
 
     :invoke   (fn [test step]) performs a step, which has :nodes and a :round. It
               must undo its fault before it returns, or throw an ex-info
@@ -15,7 +20,8 @@
   (:require
    [clojure.string :as str]
    [gossip-rs.error :refer [usage-error! usage-error?]]
-   [gossip-rs.extension :as extension]))
+   [gossip-rs.extension :as extension]
+   [gossip-rs.random :as random]))
 
 (def ^:private parent "gossip-rs.nemesis.custom")
 
@@ -66,6 +72,12 @@
   [step]
   (= :custom (:f step)))
 
+(defn lasting?
+  "Whether a step is the fault of a :nemesis, and not a call of :invoke."
+  [step]
+  (and (step? step)
+       (not-every? #{:restarts-node :interrupts-node} (:effects (:value step)))))
+
 (defn names-in
   "The nemeses that have a step among these."
   [steps]
@@ -82,25 +94,40 @@
     targets))
 
 (defn- assign
-  "Gives a planned step to one of the nemeses, which take turns."
-  [{:keys [nodes], :as opts} chosen {:keys [round]}]
+  "Gives a planned step to one of the nemeses, which take turns. The step of a
+  :nemesis has all nodes, in an order that the seed selects."
+  [{:keys [nodes], :as opts} seed chosen {:keys [round ms]}]
   (let [name    (nth chosen (mod round (count chosen)))
         round   (quot round (count chosen))
         package (package opts name)]
     {:name    name
      :round   round
-     :nodes   (step-nodes nodes name package round)
+     :ms      ms
+     :nodes   (if (:nemesis package)
+                (random/shuffled (random/rng seed name round) nodes)
+                (step-nodes nodes name package round))
      :effects (vec (sort (:effects package)))}))
 
 (defn- require-valid!
-  [opts declarable name]
-  (let [{:keys [invoke effects], :as package} (package opts name)]
-    (when-let [unknown (first (remove #{:invoke :effects :nodes}
-                                      (when (map? package) (keys package))))]
-      (usage-error! "--nemesis " name ": its package has the unknown key " unknown))
-    (when-not (and (ifn? invoke) (set? effects) (every? declarable effects))
-      (usage-error! "--nemesis " name ": its package needs :invoke, and as :effects"
-                    " a subset of " declarable))))
+  [opts {:keys [faults declarable-effects]} name]
+  (let [{:keys [nemesis invoke effects], :as package} (package opts name)
+        known   (if nemesis #{:nemesis :effects} #{:invoke :effects :nodes})
+        lasting (distinct (remove #(some declarable-effects %) (map :effects faults)))
+        refuse! (partial usage-error! "--nemesis " name ": its package ")]
+    (when-let [unknown (first (remove known (when (map? package) (keys package))))]
+      (refuse! "has the unknown key " unknown ". It may have " (str/join " " (sort known))))
+    (cond
+      nemesis
+      (when (not-any? #{effects} lasting)
+        (refuse! "needs one of these as :effects: " (str/join " " lasting)))
+
+      (not (and (ifn? invoke) (set? effects) (every? declarable-effects effects)))
+      (refuse! "needs a :nemesis, or :invoke with a subset of " declarable-effects
+               " as :effects"))))
+
+(defn- needs-test-disks?
+  [step]
+  (and (step? step) (some #{:slows-syncs :loses-data} (:effects (:value step)))))
 
 (defn- require-steps!
   "A run must not be named after a nemesis that it never uses."
@@ -112,7 +139,7 @@
 (defn complete-plan
   "Assigns a plan's custom steps to the nemeses that `opts` names. The steps of a
   stored schedule have their names already."
-  [plan opts declarable]
+  [plan opts catalog]
   (let [planned (split-list (:nemesis plan))
         chosen  (->> (named-by opts)
                      (concat (remove nil? (names-in (:schedule plan))))
@@ -120,14 +147,15 @@
                      sort)]
     (when (and (some #{"custom"} planned) (empty? chosen))
       (usage-error! "--nemesis custom: name one of " (str/join ", " (names))))
-    (run! (partial require-valid! opts declarable) chosen)
+    (run! (partial require-valid! opts catalog) chosen)
     (let [schedule (mapv (fn [step]
                            (cond-> step
                              (and (step? step) (nil? (:name (:value step))))
-                             (update :value (partial assign opts chosen))))
+                             (update :value (partial assign opts (:seed plan) chosen))))
                          (:schedule plan))]
       (require-steps! opts chosen schedule)
       (assoc plan
              :schedule schedule
+             :records-syncs? (boolean (or (:records-syncs? plan) (some needs-test-disks? schedule)))
              :planned-as (:nemesis plan)
              :nemesis (str/join "," (concat (remove #{"custom"} planned) chosen))))))

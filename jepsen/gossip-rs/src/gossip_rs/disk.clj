@@ -47,10 +47,24 @@
   []
   (inject! :lose-power root))
 
+(def ^:private earlier-data
+  (node/path "earlier-data"))
+
+(defn prepare-damage!
+  "Call it while the server still runs. To restore a block, it copies the data, and lets
+  the server write for a second. Files may disappear during that copy."
+  [[kind]]
+  (when (= :restore kind)
+    (node/repeatable-sh "rm -rf " earlier-data "; cp -r " data " " earlier-data "; sleep 1")))
+
 (defn damage!
-  "Flips a bit of one file, or truncates it. Returns :what was done, and whether
-  it hit :live? data. With only-live?, it always does."
+  "Damages one file. Returns :what was done, and whether it hit :live? data. With
+  only-live?, it hits no other data."
   [[kind position] only-live?]
   (inject! :damage data position
-           (when (= :cut kind) :--cut)
+           (case kind
+             :flip    nil
+             :cut     :--cut
+             :copy    :--copy
+             :restore [:--restore earlier-data])
            (when only-live? :--live)))

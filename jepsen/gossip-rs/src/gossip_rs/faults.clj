@@ -8,6 +8,24 @@
   [start]
   (first (filter #(= start (:start %)) (:faults (verify/catalog)))))
 
+(defn with-effects
+  "A fault that has exactly these effects. Of :slow-sync and :slow-disk, it is the second."
+  [effects]
+  (last (filter #(= (set effects) (:effects %)) (:faults (verify/catalog)))))
+
+(def ^:private exclusive-effects
+  "Faults with effects from the same set would end each other."
+  [#{:stops-node :pauses-node :restarts-node}
+   #{:cuts-links :narrows-links}])
+
+(defn interfere?
+  "Whether the faults that these two :f start cannot be active together."
+  [start other-start]
+  (let [own    (:effects (fault start))
+        others (:effects (fault other-start))]
+    (boolean (or (some own others)
+                 (some #(and (some % own) (some % others)) exclusive-effects)))))
+
 (defn reduces-quorum?
   "Whether the fault that this :f starts takes nodes down, cuts their links or
   slows their disks."

@@ -12,8 +12,10 @@
   (contains? #{:ok :fail :info} (:type event)))
 
 (defn- unanswered?
+  "A workload's own client, whose operations have a qualified :f, gets no retries."
   [event]
   (and (= :info (:type event))
+       (simple-keyword? (:f event))
        (some? (:op-id (:value event)))))
 
 (defn- retry

@@ -25,12 +25,13 @@
     (not= :info type) (assoc :to position)))
 
 (defn calls
-  "The clients' calls, in the order of their invocations."
+  "The calls of the suite's client, in the order of their invocations. Those of a
+  workload's own client have a qualified :f."
   [history]
   (->> (map-indexed vector history)
-       (reduce (fn [[calls pending] [position {:keys [process type], :as op}]]
+       (reduce (fn [[calls pending] [position {:keys [process type f], :as op}]]
                  (cond
-                   (= :nemesis process)
+                   (or (= :nemesis process) (qualified-keyword? f))
                    [calls pending]
 
                    (= :invoke type)

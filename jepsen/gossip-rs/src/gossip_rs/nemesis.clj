@@ -5,6 +5,7 @@
   functions run in `step/attempt`. A package may also have:
 
     :setup-node, :teardown-node  see `gossip-rs.db`
+    :setup, :teardown            (fn [test]) are called before and after the operations
     :before-step                 (fn [test op]) may delay any step
     :heal-node                   (fn [test node]) ends its faults on a node
     :heal-cluster                (fn [test seconds]) then restores the cluster
@@ -16,6 +17,7 @@
    [gossip-rs.nemesis.client :as client]
    [gossip-rs.nemesis.clock :as clock]
    [gossip-rs.nemesis.custom :as custom]
+   [gossip-rs.nemesis.custom-fault :as custom-fault]
    [gossip-rs.nemesis.disk :as disk]
    [gossip-rs.nemesis.heal :as heal]
    [gossip-rs.nemesis.membership :as membership]
@@ -31,7 +33,8 @@
 
 (def ^:private families
   "In the order in which they are healed."
-  [client/package
+  [custom-fault/package
+   client/package
    partition/package
    bandwidth/package
    points/package
@@ -59,9 +62,11 @@
       :else              value)))
 
 (defn- dispatch-f
-  "The history uses :pause and :resume for both nodes and workers."
-  [{:keys [f value]}]
-  (or (when (:workers value)
+  "The history uses :pause and :resume for both nodes and workers, and a custom
+  fault uses the :f of a built-in one."
+  [{:keys [f value action]}]
+  (or action
+      (when (:workers value)
         ({:pause :pause-workers, :resume :resume-workers} f))
       f))
 
@@ -81,17 +86,18 @@
   (step/attempt op #(when (empty? (:value op))
                       (step/no-effect! "it did not occur"))))
 
-(defrecord ScheduleNemesis [handlers before-step]
+(defrecord ScheduleNemesis [handlers packages]
   nemesis/Nemesis
   ;; The nemesis lives exactly as long as the deadlines that starvation affects.
   (setup! [this test]
     (swap! (:recording test) assoc
            :stop-monitor! (verify/start-monitor! (store/path! test))
            :zero-ms (heal/zero-ms))
+    (run! #(% test) (keep :setup packages))
     this)
 
   (invoke! [_ test op]
-    (run! #(% test op) before-step)
+    (run! #(% test op) (keep :before-step packages))
     (let [completion (if (:event? op)
                        (record-event op)
                        (invoke-step handlers test op))]
@@ -99,14 +105,15 @@
       completion))
 
   (teardown! [_ test]
-    ((:stop-monitor! @(:recording test)))))
+    ((:stop-monitor! @(:recording test)))
+    (run! #(% test) (keep :teardown packages))))
 
 (defn package
   "All families in one package. Its :hooks are for the DB."
   [opts]
   (let [packages (mapv #(% opts) families)
         handlers (into {} (map :steps) (conj packages (heal/package packages)))]
-    {:nemesis     (->ScheduleNemesis handlers (keep :before-step packages))
+    {:nemesis     (->ScheduleNemesis handlers packages)
      :perf        (into #{} (mapcat :perf) packages)
      :hooks       (map #(select-keys % [:setup-node :teardown-node]) packages)
      :wrap-client (apply comp (keep :wrap-client packages))}))

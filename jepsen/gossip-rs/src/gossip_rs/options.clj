@@ -51,6 +51,17 @@
     :default 200.0
     :parse-fn parse-double
     :validate [some? "must be a number"]]
+   [nil "--lease-ms MS" "The duration of the workers' leases [the workload's]"
+    :id :given-lease-ms
+    :parse-fn parse-long
+    :validate [some? "must be a whole number"]]
+   [nil "--ops-per-shard NUMBER"
+    "About how many operations a shard gets, before the next one is used [the workload's]"
+    :parse-fn parse-long
+    :validate (from-1-to 1000000)]
+   [nil "--contended-shards NUMBER" "How many shards are in use at a time [the workload's]"
+    :parse-fn parse-long
+    :validate (from-1-to 1000)]
    [nil "--test-seed NUMBER" "Repeats the faults and the workers' choices [random]"
     :parse-fn parse-long
     :validate valid-seed]

@@ -17,7 +17,9 @@
     :teardown-node    (fn [test node])
     :events           a function that returns {f value}: scenarios that the
                       pass criteria require. An empty value means it was missed
-    :checkers         {key checker}"
+    :checkers         {key checker}
+    :wrap-client      (fn [client]) returns the client that the run uses
+    :wrap-generator   (fn [generator]) does so for the generator of the whole run"
   (:require
    [clojure.string :as str]
    [gossip-rs.error :as error]
@@ -48,15 +50,16 @@
          (apply gen/any))))
 
 (def ^:private part-keys
-  (into #{:names :threads :handlers :checkers :events :hooks :setup-node :teardown-node}
+  (into #{:names :threads :handlers :checkers :events :hooks :setup-node :teardown-node
+          :wrap-client :wrap-generator}
         phases))
 
-(defn- require-known-keys!
-  "A key that nothing reads, such as :checker, would silently drop a check."
+(defn require-known-keys!
+  "A key that nothing reads, such as a misspelt :checker, would silently drop a check."
   [known m]
   (when-let [unknown (seq (remove known (keys m)))]
     (error/usage-error! "the workload has unknown keys: " (str/join " " unknown)
-                        ". See gossip-rs.part")))
+                        ". It may have " (str/join " " (sort known)))))
 
 (defn merge-distinct
   "Merges maps. A key that occurs twice would silently drop a check."
@@ -80,6 +83,8 @@
   (let [parts (remove nil? parts)]
     (run! (partial require-known-keys! part-keys) parts)
     (merge (zipmap phases (map (partial phase-generator parts) phases))
+           {:wrap-client    (apply comp (keep :wrap-client parts))
+            :wrap-generator (apply comp (keep :wrap-generator parts))}
            {:names    (into #{} (mapcat :names) parts)
             :threads  (reduce + (map #(:threads % 1) parts))
             :handlers (merge-distinct "handlers" (map :handlers parts))

@@ -26,6 +26,12 @@
   (when (seq coll)
     (nth (vec coll) (below rng (count coll)))))
 
+(defn shuffled
+  [^SplittableRandom rng coll]
+  (let [elements (java.util.ArrayList. ^java.util.Collection coll)]
+    (java.util.Collections/shuffle elements rng)
+    (vec elements)))
+
 (defn weighted
   "Picks a value from a sequence of [weight value] pairs."
   [rng choices]

@@ -2,6 +2,7 @@
   "Runs the fault schedule that `gossip-verify plan` derives from the seed, and
   keeps the load running for as long as the schedule needs."
   (:require
+   [gossip-rs.custom :as custom]
    [gossip-rs.faults :as faults]
    [jepsen.generator :as gen]))
 
@@ -9,17 +10,54 @@
   [ms]
   (* 1000000 ms))
 
+(defn- custom-fault
+  "The built-in fault as which a step of a custom :nemesis is recorded."
+  [step]
+  (faults/with-effects (:effects (:value step))))
+
+(defn- end-of-custom
+  [{:keys [at value]}]
+  (+ at (:ms value)))
+
 (defn- during-other-fault?
   "Whether another kind of fault can delay commits at this step."
   [{:keys [schedule beginnings]} index]
   (let [f-of (comp :f schedule)
         own  (f-of (or (get beginnings index) index))]
-    (boolean (some (fn [[end start]]
-                     (and start
-                          (< start index end)
-                          (not= own (f-of start))
-                          (faults/reduces-quorum? (f-of start))))
-                   (map-indexed vector beginnings)))))
+    (boolean (or (some (fn [[end start]]
+                         (and start
+                              (< start index end)
+                              (not= own (f-of start))
+                              (faults/reduces-quorum? (f-of start))))
+                       (map-indexed vector beginnings))
+                 (some #(and (custom/lasting? %)
+                             (< (:at (schedule index)) (end-of-custom %))
+                             (faults/reduces-quorum? (:start (custom-fault %))))
+                       (take index schedule))))))
+
+(defn- interferes?
+  "Whether a custom fault overlaps a built-in one, and one of them would end the other."
+  [{:keys [schedule beginnings]} step]
+  (some (fn [[end start]]
+          (and start
+               (<= (:at (schedule start)) (end-of-custom step))
+               (<= (:at step) (:at (schedule end)))
+               (faults/interfere? (:start (custom-fault step)) (:f (schedule start)))))
+        (map-indexed vector beginnings)))
+
+(defn- custom-fault-ops
+  "The two operations of a custom :nemesis. If it must be skipped, it gets a step without nodes."
+  [plan {:keys [value], :as step}]
+  (let [{:keys [start stop]} (custom-fault step)
+        op                   (assoc step :name (:name value), :value nil)]
+    (if (interferes? plan step)
+      [(update step :value assoc :nodes [], :effects [])]
+      [(assoc op :f start, :action :start-custom, :nodes (:nodes value))
+       (assoc op
+              :f (first stop)
+              :action :stop-custom
+              :at (end-of-custom step)
+              :begun-by (:step step))])))
 
 (defn steps
   "The nemesis operations of a plan. Each has:
@@ -29,15 +67,18 @@
     :begun-by   the index of the step that began the fault which it ends
     :degraded?  whether another fault can delay commits
 
-  A node whose disk was damaged is removed by an additional operation."
+  A node whose disk was damaged is removed by an additional operation. Another one stops
+  a custom fault, whose operations also have its :name and their :action."
   [{:keys [schedule beginnings], :as plan}]
-  (mapcat (fn [index step]
-            (let [step (assoc step :degraded? (during-other-fault? plan index))]
-              (cond-> [(assoc step :step index, :begun-by (get beginnings index))]
-                (= :damage-disk (:f step))
-                (conj (assoc step :f :shrink, :value :damaged)))))
-          (range)
-          schedule))
+  (->> (map-indexed vector schedule)
+       (mapcat (fn [[index step]]
+                 (let [step     (assoc step :degraded? (during-other-fault? plan index))
+                       numbered (assoc step :step index, :begun-by (get beginnings index))]
+                   (cond
+                     (= :damage-disk (:f step)) [numbered (assoc step :f :shrink, :value :damaged)]
+                     (custom/lasting? step)     (custom-fault-ops plan numbered)
+                     :else                      [numbered]))))
+       (sort-by :at)))
 
 ;; `lateness` maps a step's index to how late it completed. A step that ends a
 ;; fault is delayed by as much, so that a slow nemesis does not shorten faults.
@@ -46,7 +87,7 @@
   (op [this _ ctx]
     (when-let [[step & more] (seq steps)]
       (let [due (+ start (ms->ns (:at step)) (get lateness (:begun-by step) 0))
-            op  (-> (select-keys step [:f :value :step :degraded?])
+            op  (-> (select-keys step [:f :value :step :degraded? :name :action :nodes])
                     (assoc :type :info, :time (max (:time ctx) due))
                     (gen/fill-in-op ctx))]
         (if (= :pending op)

@@ -71,6 +71,7 @@
          "--time-limit"       (:time-limit options)
          "--concurrency"      (:concurrency options)
          "--rate"             (:rate options)
+         "--lease-ms"         (:given-lease-ms options)
          "--test-seed"        (:test-seed options)
          "--nemesis-interval" (:nemesis-interval options)
          "--overlap"          (:overlap options)
@@ -117,7 +118,7 @@
     (-> (edn/read-string (apply output "plan" (plan-flags options)))
         (assoc :workload workload)
         (update :schedule (partial walk/postwalk-replace names))
-        (custom/complete-plan options (:declarable-effects (catalog))))))
+        (custom/complete-plan options (catalog)))))
 
 (defn schedule-text
   "A schedule as it is stored and printed, with one step on each line."

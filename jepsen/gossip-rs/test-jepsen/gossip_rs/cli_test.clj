@@ -3,9 +3,11 @@
   (:require
    [clojure.java.io :as io]
    [clojure.java.shell :as shell]
+   [clojure.java.shell :as shell]
    [clojure.string :as str]
    [clojure.test :refer [are deftest is]]
    [gossip-rs.cli :as cli]
+   [gossip-rs.containers :as containers]
    [gossip-rs.core :as core]
    [gossip-rs.custom :as custom]
    [gossip-rs.fixtures :as fixtures]
@@ -25,10 +27,11 @@
 
 (defn- prepare
   "The options of a command line, or its usage error. n1 to n5 exist, as containers."
-  [line & {:keys [without-ssh]}]
-  (with-redefs [hosts/await-ssh (fn [nodes _] (filter (set without-ssh) nodes))
-                hosts/address   #(when (re-matches #"n\d" %) "127.0.0.1")
-                hosts/container #(when (re-matches #"n[1-5]" %) "127.0.0.1")]
+  [line & {:keys [without-ssh containers?]}]
+  (with-redefs [containers/running? (constantly containers?)
+                hosts/await-ssh     (fn [nodes _] (filter (set without-ssh) nodes))
+                hosts/address       #(when (re-matches #"n\d" %) "127.0.0.1")
+                hosts/container     #(when (re-matches #"n[1-5]" %) "127.0.0.1")]
     (let [[command & arguments] (str/split line #" ")]
       (try
         (plan/prepare command (options/parse command arguments))
@@ -95,7 +98,8 @@
   (is (re-find #"nonsense" (prepare "test-all --nemesis none --nemesis nonsense"))))
 
 (deftest custom-nemeses-take-turns-and-a-stored-schedule-repeats-them
-  (let [[plan] (:plans (prepare "test --nodes 3 --nemesis rolling-restart,kill,admin --time-limit 150"))]
+  (let [[plan] (:plans (prepare (str "test --nodes 3 --time-limit 150"
+                                     " --nemesis rolling-restart,kill,admin")))]
     (is (= "kill-random-node,admin,rolling-restart" (:nemesis plan)))
     (is (= [["admin" ["n1"]] ["rolling-restart" ["n1"]]
             ["admin" ["n2"]] ["rolling-restart" ["n2"]]]
@@ -109,6 +113,22 @@
               [again] (:plans (prepare (str "test --nodes 3 --time-limit 150 --schedule " file)))]
           (is (= (select-keys plan [:nemesis :schedule])
                  (select-keys again [:nemesis :schedule]))))))))
+
+(deftest the-flags-that-shape-a-history-are-in-its-reproduction
+  (let [flags   "--lease-ms 500 --ops-per-shard 5000 --contended-shards 2"
+        options (prepare (str "test " flags))
+        test    (core/settings options (first (:plans options)))]
+    (is (= 500 (:lease-ms test)))
+    (is (str/includes? (reproduction/command test) flags))))
+
+(deftest make-jepsen-accepts-every-name
+  (let [nemeses (concat (mapcat (juxt :name :short) (:nemeses (verify/catalog))) (custom/names))
+        check   (partial shell/sh "../../docker/check-names")]
+    (is (= "" (:err (check "--nemesis" (str/join "," (remove nil? nemeses))))))
+    (is (= "" (:err (apply check (interleave (repeat "-w") (workload/names))))))))
+
+(deftest running-containers-that-cannot-be-reached-need-bin-run
+  (is (re-find #"Use bin/run" (prepare "test" :without-ssh ["n1"] :containers? true))))
 
 (deftest a-custom-nemesis-may-overlap-others
   (is (map? (prepare "test --nemesis combined,admin")))

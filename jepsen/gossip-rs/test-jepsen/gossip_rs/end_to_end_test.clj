@@ -2,12 +2,12 @@
   "Whole runs of the real generator, client and checkers against one real node on
   this machine. They use no SSH, so they have no faults and no scan."
   (:require
-   [clojure.java.io :as io]
    [clojure.test :refer [deftest is testing]]
    [gossip-rs.client.connection :as connection]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.core :as core]
    [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.guide :as guide]
    [gossip-rs.hosts :as hosts]
    [gossip-rs.options :as options]
    [gossip-rs.part.scan :as scan]
@@ -18,11 +18,11 @@
    [jepsen.core :as jepsen]
    [jepsen.db :as db]
    [jepsen.history :as history]
+   [jepsen.independent :as independent]
    [jepsen.nemesis :as nemesis]
    [jepsen.os :as os]
    [jepsen.store :as store])
   (:import
-   (clojure.lang Compiler DynamicClassLoader RT)
    (java.net InetAddress ServerSocket)))
 
 (def ^:private no-remote
@@ -124,17 +124,28 @@
           (is (= [false false true] (verdicts results [:linearizable :elle :watches])))
           (is (false? (:valid? results))))))))
 
-(deftest the-readmes-example-workload-runs
-  (fixtures/with-folder
-    (fn [folder]
-      (let [[_ source] (re-find #"(?s)```clojure\n(.*?)```" (slurp "README.md"))
-            loader     (doto (DynamicClassLoader. (RT/baseLoader))
-                         (.addURL (io/as-url folder)))]
-        (doto (io/file folder "gossip_rs/workload/parking.clj")
-          io/make-parents
-          (spit source))
-        (with-bindings {Compiler/LOADER loader}
-          (run-locally "parking"
-                       (fn [{{:keys [valid? report]} :results}]
-                         (is (true? valid?) report)
-                         (is (re-find #"unpark +PASS" report) report))))))))
+(deftest the-readmes-composed-workload-runs
+  (guide/with-example "gossip-rs.workload.parking"
+    #(run-locally "parking"
+                  (fn [{{:keys [valid? report]} :results}]
+                    (is (true? valid?) report)
+                    (is (re-find #"unpark +PASS" report) report)))))
+
+(defn- with-edited-reads
+  "The verdicts of the run and of run-limit's checker, after an edit of each read's completion."
+  [{:keys [checker history], :as test} edit]
+  (let [edited  (map #(cond-> % (= [:ok :run-limit/read] [(:type %) (:f %)]) edit) history)
+        results (checker/check checker test (history/history edited) {})]
+    [(:valid? results) (:valid? (:run-limit results))]))
+
+(deftest the-readmes-workload-with-its-own-client-runs-and-can-fail
+  (guide/with-example "gossip-rs.workload.run-limit"
+    #(run-locally "run-limit"
+                  (fn [{{:keys [valid? report]} :results, :as test}]
+                    (is (true? valid?) report)
+                    (is (re-find #"run-limit +PASS" report) report)
+                    (is (= [false false]
+                           (with-edited-reads test
+                             (fn [op] (update op :value (fn [[run]] (independent/tuple run 9)))))))
+                    (is (= [:unknown :unknown]
+                           (with-edited-reads test (fn [op] (assoc op :type :fail)))))))))

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{Effect, Fault, HEAL, completes, declares, is_custom, starts, stops, sync_delay, targets};
+use super::{Effect, Fault, HEAL, completes, custom_name, declares, is_custom, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Process, Value, name};
 
 /// One fault on one node.
@@ -66,7 +66,7 @@ impl<'a> Span<'a> {
         if is_of_workers(self.op) {
             return "pause-workers";
         }
-        self.op.value.get("name").and_then(Value::name).unwrap_or(self.fault.name())
+        custom_name(self.op).unwrap_or(self.fault.name())
     }
 
     fn may_be_stopped_by(&self, stop: &Op) -> bool {
@@ -224,6 +224,16 @@ mod tests {
         assert_eq!(found(&steps), ["kill n1 0-4"]);
         assert_eq!(found(&[kill, r#"heal :value {:unmended ["n1"]}"#]), ["kill n1 0-99"]);
         assert_eq!(found(&[r#"shrink :value ["n1"] :error [:skipped]"#]), [""; 0]);
+    }
+
+    #[test]
+    fn a_nemesis_in_clojure_gives_its_name_to_a_built_in_fault() {
+        let steps = [
+            r#"start-partition :name "own" :step 0"#,
+            r#"start-partition :name "own" :step 0 :value {:cut [["n1" "n2"] ["n3" "n2"]]}"#,
+            r#"stop-partition :name "own" :step 0"#,
+        ];
+        assert_eq!(found(&steps), ["own n2 0-2"]);
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Concurrency {
     }
 }
 
-/// The options of a reproduction line that describe remote machines.
+/// The options of a reproduction line that only Jepsen has.
 #[derive(Args, Clone, Debug)]
 pub(super) struct RemoteArgs {
     #[arg(long, hide = true)]
@@ -77,6 +77,10 @@ pub(super) struct RemoteArgs {
     ssh_private_key: Option<String>,
     #[arg(long, hide = true)]
     system_clock: bool,
+    #[arg(long, hide = true)]
+    ops_per_shard: Option<String>,
+    #[arg(long, hide = true)]
+    contended_shards: Option<String>,
 }
 
 impl RemoteArgs {
@@ -86,9 +90,11 @@ impl RemoteArgs {
             ("--username", self.username.is_some()),
             ("--ssh-private-key", self.ssh_private_key.is_some()),
             ("--system-clock", self.system_clock),
+            ("--ops-per-shard", self.ops_per_shard.is_some()),
+            ("--contended-shards", self.contended_shards.is_some()),
         ];
         for (flag, _) in flags.into_iter().filter(|(_, is_given)| *is_given) {
-            stderr::line(format_args!("gossip-verify: ignoring {flag}, which applies only to Jepsen's nodes"));
+            stderr::line(format_args!("gossip-verify: ignoring {flag}, which applies only to Jepsen"));
         }
     }
 }

@@ -51,6 +51,9 @@ pub struct CommonArgs {
     /// The maximum operations per second, over all workers
     #[arg(long, default_value_t = 200.0)]
     pub rate: f64,
+    /// The duration of the workers' leases [default: depends on the workload]
+    #[arg(long, value_name = "MS")]
+    lease_ms: Option<u64>,
     /// Only these faults of the schedule, by number from 0, or none [default: all]
     #[arg(long, value_delimiter = ',', value_parser = fault_number)]
     faults: Option<Vec<FaultNumber>>,
@@ -101,7 +104,7 @@ pub struct CommonArgs {
     /// The content of both. It is read only once, because the file may be a pipe.
     #[arg(skip)]
     settings: OnceLock<Result<Option<Settings>, String>>,
-    /// The custom steps restart or interrupt their nodes
+    /// The custom steps declare an effect
     #[arg(long, hide = true)]
     custom_effects: bool,
     /// The folder for the results
@@ -143,6 +146,7 @@ impl CommonArgs {
             time_limit: self.time_limit,
             concurrency: self.concurrency.workers(nodes),
             rate: self.rate,
+            given_lease_ms: self.lease_ms,
             seed,
             faults: self.faults.as_ref().map(|numbers| numbers.iter().flatten().copied().collect()),
             planner: Planner {
@@ -257,6 +261,8 @@ mod tests {
             ("--concurrency 1", "--concurrency 1"),
             ("--concurrency 5000", "--concurrency 5000"),
             ("--rate 0", "--rate 0"),
+            ("--lease-ms 99", "--lease-ms 99"),
+            ("--lease-ms 30000", "--time-limit 45"),
             ("--rate 1e-30", "--rate"),
             ("--rate NaN", "--rate NaN"),
             ("--time-limit 18446744073709551615", "--time-limit"),
@@ -350,6 +356,7 @@ mod tests {
         std::fs::write(&stored, spec("--nemesis combined").unwrap().schedule().to_edn()).unwrap();
         for (line, printed) in [
             ("--nemesis kill,pause --overlap --long-faults --nemesis-interval 2.5 --time-limit 200", "-interval 2.5"),
+            ("--lease-ms 500", "--lease-ms 500"),
             (&format!("--schedule {}", stored.display()), "--schedule"),
         ] {
             let first = spec(line).unwrap();

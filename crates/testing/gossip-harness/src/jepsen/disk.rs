@@ -33,16 +33,22 @@ pub enum DiskCommand {
         /// The disk's folder
         root: PathBuf,
     },
-    /// Flip a bit of one file in a data folder, or truncate that file
+    /// Damage one file in a data folder, by default with a flipped bit
     Damage {
         /// The data folder
         data: PathBuf,
         /// The offset, in thousandths of the file
         #[arg(value_parser = clap::value_parser!(u64).range(..1000))]
         at: u64,
-        /// Truncate instead of flipping a bit
-        #[arg(long)]
+        /// Truncate the file
+        #[arg(long, group = "how")]
         cut: bool,
+        /// Copy one block over another
+        #[arg(long, group = "how")]
+        copy: bool,
+        /// Put back a block from this earlier copy of the data folder
+        #[arg(long, group = "how", value_name = "FOLDER")]
+        restore: Option<PathBuf>,
         /// Select a file that the node needs
         #[arg(long)]
         live: bool,
@@ -58,9 +64,14 @@ pub(crate) fn run(command: DiskCommand) -> Result<Value> {
         }
         DiskCommand::Delay { root, millis } => Value::from(i64::try_from(Disk::at(root).delay_syncs(millis)?)?),
         DiskCommand::LosePower { root } => Disk::at(root).lose_power().map(|()| Value::Nil)?,
-        DiskCommand::Damage { data, at, cut, live } => {
-            let Damaged { what, is_live } =
-                damage(&data, if cut { Damage::Truncate { at } } else { Damage::Flip { at } }, live)?;
+        DiskCommand::Damage { data, at, cut, copy, restore, live } => {
+            let how = match restore {
+                Some(_) => Damage::Restore { at },
+                None if cut => Damage::Truncate { at },
+                None if copy => Damage::Copy { at },
+                None => Damage::Flip { at },
+            };
+            let Damaged { what, is_live } = damage(&data, &restore.unwrap_or_default(), how, live)?;
             Value::map([("what", what)]).with("live?", is_live)
         }
     })

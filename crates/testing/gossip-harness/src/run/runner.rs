@@ -262,7 +262,7 @@ impl Run {
 
     /// Client options with few retries, so that the outcome of a call often stays unknown.
     fn worker_options(&self, retries: u32) -> Options {
-        let attempt = ATTEMPT.min(Duration::from_millis(self.spec.workload.lease_ms()) / 2);
+        let attempt = ATTEMPT.min(Duration::from_millis(self.spec.lease_ms()) / 2);
         Options { deadline: attempt * 2, attempt, retries, ..Options::default() }
     }
 
@@ -273,7 +273,7 @@ impl Run {
     }
 
     fn workers(&self, shared: &Shared) -> Result<Vec<Worker>> {
-        let lease = Duration::from_millis(self.spec.workload.lease_ms());
+        let lease = Duration::from_millis(self.spec.lease_ms());
         let worker = |number: usize| -> Result<Worker> {
             // With one retry, a call often ends with a rejection that follows a lost response.
             let retries = if number % 4 == 1 { 1 } else { 3 };
@@ -304,7 +304,7 @@ impl Run {
     }
 
     fn lifecycle(&self, shared: &Shared) -> Result<Lifecycle> {
-        let lease = Duration::from_millis(self.spec.workload.lease_ms());
+        let lease = Duration::from_millis(self.spec.lease_ms());
         let caller = self.caller(shared, self.spec.concurrency + FINISHERS + 2, lease, self.worker_options(3))?;
         Ok(Lifecycle { caller, rotation: shared.rotation.clone(), load_ended: shared.load_ended.subscribe() })
     }

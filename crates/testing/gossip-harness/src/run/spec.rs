@@ -38,6 +38,8 @@ pub struct Spec {
     pub concurrency: usize,
     /// Operations per second over all workers.
     pub rate: f64,
+    /// The lease duration, if it is not the workload's.
+    pub given_lease_ms: Option<u64>,
     /// The seed of all random choices.
     pub seed: u64,
     /// Only these faults of the schedule, by number.
@@ -66,12 +68,24 @@ pub struct Spec {
 
 /// The minimum and maximum of `--rate`.
 const RATES: (f64, f64) = (0.01, 1_000_000.0);
+/// The minimum and maximum of `--lease-ms`. The last leases must end well within the time for finishing the work.
+const LEASES_MS: (u64, u64) = (100, 30_000);
 /// The maximum of `--flood`.
 const MAX_FLOOD: usize = 50_000;
 /// The maximum of `--time-limit`.
 pub const MAX_TIME_LIMIT_S: u64 = 7 * 24 * 3600;
 
 impl Spec {
+    /// The duration of the workers' leases.
+    pub fn lease_ms(&self) -> u64 {
+        self.given_lease_ms.unwrap_or(self.workload.lease_ms())
+    }
+
+    /// The lease that a fault must outlast. A short lease does not shorten the faults, which must also cause elections.
+    fn outlasted_lease_ms(&self) -> u64 {
+        self.lease_ms().max(self.workload.lease_ms())
+    }
+
     /// The node's binary.
     ///
     /// # Errors
@@ -260,6 +274,9 @@ impl Spec {
         if !(RATES.0..=RATES.1).contains(&self.rate) {
             return Err(format!("--rate {}: must be from {} to {}", self.rate, RATES.0, RATES.1));
         }
+        if !(LEASES_MS.0..=LEASES_MS.1).contains(&self.lease_ms()) {
+            return Err(format!("--lease-ms {}: must be from {} to {}", self.lease_ms(), LEASES_MS.0, LEASES_MS.1));
+        }
         if let Some(callers) = self.flood.filter(|callers| !(1..=MAX_FLOOD).contains(callers)) {
             return Err(format!("--flood {callers}: must be from 1 to {MAX_FLOOD}"));
         }
@@ -328,7 +345,7 @@ impl Spec {
                 (replay.schedule.steps.last().map_or(1, |step| step.at_ms), "the last step of --schedule is at".into())
             }
             None => (
-                self.planner.cycle_ms(self.nemesis, self.workload.lease_ms()),
+                self.planner.cycle_ms(self.nemesis, self.outlasted_lease_ms()),
                 format!("one {} fault and its recovery take up to", self.nemesis.name()),
             ),
         };
@@ -412,6 +429,9 @@ impl Spec {
             self.seed
         );
 
+        if let Some(lease_ms) = self.given_lease_ms {
+            line += &format!(" --lease-ms {lease_ms}");
+        }
         if let Some(replay) = &self.replay {
             line += &format!(" --schedule {}", quoted(&replay.path));
         }
@@ -468,7 +488,7 @@ impl Spec {
             nodes: self.nodes,
             workers: self.concurrency,
             time_limit_ms: self.time_limit * 1000,
-            lease_ms: self.workload.lease_ms(),
+            lease_ms: self.outlasted_lease_ms(),
         };
         self.planner.build(self.nemesis, self.seed, shape)
     }

@@ -1,12 +1,13 @@
 //! The pass criteria for a run of a workload under a nemesis.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use gossip_check::allowances::{GOSSIP_ROUND_NS, gossip_rounds};
 use gossip_check::bounds::Excuse;
-use gossip_check::faults::{Fault, HEAL, LARGE_WRITE};
+use gossip_check::faults::{Fault, HEAL, LARGE_WRITE, node_fault_periods};
 use gossip_check::guarantees::Invariant;
-use gossip_check::history::{Op, Recording};
+use gossip_check::history::{Op, OpType, Recording};
 use gossip_check::judge::{Checker, Diagnostics, Options, RequiredEvent, Starvation, Verdict, judge_recording};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use gossip_testkit::record::{coverage, events};
@@ -95,6 +96,9 @@ impl Criteria<'_> {
         }
 
         self.check_schedule(&recording.ops, diagnostics);
+        if self.workload == Kind::ScanExactlyOnce {
+            diagnostics.notes.extend(scan_note(&recording.ops).map(str::to_owned));
+        }
         self.add_measurements(&options, diagnostics);
         judge_recording(recording, &options).with_checkers(self.conditions.checkers.clone())
     }
@@ -142,9 +146,11 @@ impl Criteria<'_> {
     }
 
     fn options(&self, ops: &[Op]) -> Options {
+        // The plan does not show how far a nemesis in Clojure skews the clocks.
+        let has_planned_rates = !self.conditions.replayed && !self.nemesis.parts().contains(&Nemesis::Custom);
         let mut options = Options {
             required: self.workload.required().into_iter().collect(),
-            rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
+            rates_are_sane: has_planned_rates.then(|| self.nemesis.rates_are_sane()),
             must_happen: self.must_happen(),
             starvation: self.conditions.starvation(self.zero_ms),
             availability_of: Some(self.nodes.to_vec()),
@@ -180,6 +186,29 @@ impl Criteria<'_> {
         wanted.extend(of_load(self.workload, self.nemesis));
         wanted.extend(of_workload(self.workload, self.nemesis));
         wanted
+    }
+}
+
+/// Says so if the scans were not tested under faults of the nodes.
+fn scan_note(ops: &[Op]) -> Option<&'static str> {
+    let faults = node_fault_periods(ops);
+    let mut scans: Vec<Range<i64>> = Vec::new();
+    for op in ops.iter().filter(|op| op.typ == OpType::Ok) {
+        match (&*op.f, scans.last_mut()) {
+            ("plant", _) => scans.push(op.time..i64::MAX),
+            ("read-report", Some(scan)) => scan.end = scan.end.min(op.time),
+            _ => {}
+        }
+    }
+
+    let meets_fault = |scan: &Range<i64>| faults.iter().any(|fault| fault.start < scan.end && scan.start < fault.end);
+    let healed = ops.iter().find(|op| op.f == HEAL).map_or(i64::MAX, |op| op.time);
+    if !scans.iter().any(meets_fault) {
+        Some("no scan ran while a node had a fault")
+    } else if scans.iter().any(|scan| healed < scan.start) {
+        Some("no scan under node faults left an uncommitted page, so one more ran on the healthy cluster")
+    } else {
+        None
     }
 }
 
@@ -262,6 +291,21 @@ mod tests {
     fn during_a_kill(f: &str) -> Vec<Op> {
         let kill = "{:process :nemesis :type :info :f :kill :value nil :time 1}";
         read_str(&format!("{kill}\n{{:process 0 :type :invoke :f :{f} :value nil :time 2}}")).unwrap()
+    }
+
+    #[test]
+    fn a_note_says_if_the_scans_were_not_tested_under_node_faults() {
+        let note = |steps: &str| {
+            let line = |(time, f): (usize, &str)| match f {
+                "plant" | "read-report" => format!("{{:process 0 :type :ok :f :{f} :time {time}}}\n"),
+                _ => format!("{{:process :nemesis :type :info :f :{f} :value [\"n1\"] :time {time}}}\n"),
+            };
+            let history: String = steps.split(' ').enumerate().map(line).collect();
+            scan_note(&gossip_check::history::read_str(&history).unwrap())
+        };
+        assert_eq!(note("plant kill start read-report heal"), None);
+        assert!(note("plant read-report kill start heal").unwrap().starts_with("no scan ran"));
+        assert!(note("plant kill start read-report heal plant read-report").unwrap().contains("one more ran"));
     }
 
     #[test]

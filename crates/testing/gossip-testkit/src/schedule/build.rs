@@ -176,9 +176,10 @@ impl Plan {
     /// The steps visit the nodes in turn.
     fn custom(&mut self, at: u64) -> u64 {
         let node = FaultTarget::Node(self.round as usize % self.shape.nodes);
-        let step = CustomStep { name: None, round: self.round, nodes: vec![node], effects: Vec::new() };
+        let millis = self.past_a_lease();
+        let step = CustomStep { name: None, round: self.round, millis, nodes: vec![node], effects: Vec::new() };
         self.step(at, Action::Custom(step));
-        self.shape.lease_ms / 2
+        millis
     }
 
     fn how(&mut self) -> LinkFault {
@@ -376,7 +377,12 @@ impl Plan {
         let who = self.who();
         let length = self.length(1_000);
         let place = self.rng.between(50, 900);
-        let damage = if self.rng.chance(50) { Damage::Flip { at: place } } else { Damage::Truncate { at: place } };
+        let damage = *self.rng.pick(&[
+            Damage::Flip { at: place },
+            Damage::Truncate { at: place },
+            Damage::Copy { at: place },
+            Damage::Restore { at: place },
+        ]);
         self.during(at, length, Action::DamageDisk(who, damage), Action::Grow)
     }
 

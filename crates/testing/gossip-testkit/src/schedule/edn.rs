@@ -126,7 +126,7 @@ impl CustomStep {
         let name = Value::from(self.name.as_deref());
         let nodes = list(self.nodes.iter().map(|node| node.edn()));
         let effects = list(self.effects.iter().map(|effect| format!(":{}", effect.name())));
-        format!("{{:name {name} :round {} :nodes {nodes} :effects {effects}}}", self.round)
+        format!("{{:name {name} :round {} :ms {} :nodes {nodes} :effects {effects}}}", self.round, self.millis)
     }
 }
 
@@ -203,6 +203,8 @@ impl Damage {
         match self {
             Damage::Flip { at } => format!("[:flip {at}]"),
             Damage::Truncate { at } => format!("[:cut {at}]"),
+            Damage::Copy { at } => format!("[:copy {at}]"),
+            Damage::Restore { at } => format!("[:restore {at}]"),
         }
     }
 }

@@ -1,4 +1,5 @@
 //! The table of nemeses. The pass criteria and the help texts of local and Jepsen runs derive from it.
+//! `docker/check-names` reads the names from this file.
 
 use std::borrow::Cow;
 
@@ -161,7 +162,7 @@ nemeses! {
     DamageDisk: Row {
         name: "damage-disk",
         short: Some("disk"),
-        description: "Kills a node, and flips a bit in a file or truncates it. The node must detect that, and is replaced.",
+        description: "Kills a node, and corrupts, truncates or partly reverts a file. The node must detect that, and is replaced.",
         must_take_effect: &[&[Fault::DamageDisk.start()], &[Fault::DamageDisk.stop()]],
         min_nodes: 3,
         track: Some(Track::Members),
@@ -186,7 +187,8 @@ nemeses! {
     Custom: Row {
         name: "custom",
         description: "Stands for the nemeses that are written in Clojure.",
-        must_take_effect: &[&[Fault::Custom.start()]],
+        // The suite requires an effect of each of its nemeses, whose ops only it knows.
+        must_take_effect: &[],
         track: Some(Track::Custom),
         ..DEFAULT
     },

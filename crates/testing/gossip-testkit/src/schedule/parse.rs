@@ -5,7 +5,7 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use gossip_check::faults::Effect;
+use gossip_check::faults::{Effect, Fault};
 use gossip_check::history::{self, Value};
 
 use super::{
@@ -138,6 +138,7 @@ impl Parser<'_> {
         Ok(CustomStep {
             name: Some(history::name(field(value, "name")?).into_owned()),
             round: unsigned(field(value, "round")?, 0, u32::MAX)?,
+            millis: value.get("ms").map_or(Ok(0), |millis| unsigned(millis, 0, u32::MAX))?,
             nodes: self.all(field(value, "nodes")?)?,
             effects: list(field(value, "effects")?)?.iter().map(effect).collect::<Result<_>>()?,
         })
@@ -242,7 +243,8 @@ fn empty_start(value: &Value) -> Result<EmptyStart> {
 }
 
 fn effect(value: &Value) -> Result<Effect> {
-    let known = Effect::DECLARABLE.into_iter().find(|effect| value.name() == Some(effect.name()));
+    let built_in = Fault::scheduled().flat_map(Fault::effects).copied();
+    let known = built_in.chain(Effect::DECLARABLE).find(|effect| value.name() == Some(effect.name()));
     known.with_context(|| format!("{value} is not an effect that a custom step can declare"))
 }
 
@@ -254,6 +256,8 @@ fn damage(value: &Value) -> Result<Damage> {
     Ok(match tagged(value)? {
         ("flip", at) => Damage::Flip { at: unsigned(at, 0, 999)? },
         ("cut", at) => Damage::Truncate { at: unsigned(at, 0, 999)? },
+        ("copy", at) => Damage::Copy { at: unsigned(at, 0, 999)? },
+        ("restore", at) => Damage::Restore { at: unsigned(at, 0, 999)? },
         _ => bail!("unknown damage {value}"),
     })
 }

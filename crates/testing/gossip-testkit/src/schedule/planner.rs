@@ -21,7 +21,7 @@ pub struct Planner {
     pub overlap: bool,
     /// Whether some faults last long enough for log compaction and failure detection.
     pub long_faults: bool,
-    /// Whether the custom steps restart or interrupt their nodes.
+    /// Whether the custom steps declare an effect.
     pub custom_effects: bool,
 }
 
@@ -230,7 +230,7 @@ mod tests {
         let shape = Shape { nodes: 5, ..SHAPE };
         let nemeses = Nemesis::matrix().chain([Nemesis::Upgrade]);
         let all: String = nemeses.map(|nemesis| build(nemesis, 4242, shape).to_edn()).collect();
-        assert_eq!(Schedule { steps: Vec::new() }.digest(&all), "d3b7287b4b20c0c4");
+        assert_eq!(Schedule { steps: Vec::new() }.digest(&all), "af5d825c9d0f88cf");
     }
 
     #[test]

@@ -83,14 +83,19 @@
   [history]
   (some #(when (= :skip-scan (:f %)) (:reason (:value %))) history))
 
+(defn- nemesis-steps
+  "The nemesis's operations, as [invocation completion]."
+  [history]
+  (partition 2 (filter #(= :nemesis (:process %)) history)))
+
 (defn- completed-steps
-  "The completions of the schedule's steps. Jepsen records each step twice."
+  "The completions of the schedule's steps, without the operations that the suite adds."
   [schedule history]
-  (let [planned (set (map :f schedule))
-        ops     (filter #(= :nemesis (:process %)) history)]
-    (for [[invocation completion] (partition 2 ops)
-          :when (and (planned (:f invocation))
-                     (not= :damaged (:value invocation)))]
+  (let [planned (set (map :f schedule))]
+    (for [[{:keys [f value action]} completion] (nemesis-steps history)
+          :when (if action
+                  (= :start-custom action)
+                  (and (planned f) (not= :damaged value)))]
       completion)))
 
 (defn steps
@@ -101,28 +106,40 @@
      :executed    (count completions)
      :ineffective (count (filter #(or (:error %) (:exception %)) completions))}))
 
+(defn- custom-name
+  [op]
+  (:name op (:name (:value op))))
+
 (defn- failure-message
   "Jepsen records an Error, such as a failed assertion, as a string."
-  [{:keys [value error]}]
-  (str "a step of " (:name value) " failed: " (if (vector? error) (second error) error)))
+  [{:keys [error], :as op}]
+  (str "a step of " (custom-name op) " failed: " (if (vector? error) (second error) error)))
 
-(defn- skipped?
+(defn- reason
   [{:keys [error]}]
-  (and (vector? error) (= :skipped (first error))))
+  (when (vector? error)
+    (first error)))
+
+(defn- may-have-left-a-fault?
+  [{:keys [action value], :as failed}]
+  (if (= :stop-custom action)
+    (not= :no-effect (reason failed))
+    (or action (seq (:effects value)))))
 
 (defn custom-doubts
   "Why the custom steps keep a run from passing. Each nemesis needs a step that
   succeeded. A failed step with effects excuses its nodes for the rest of the run."
   [schedule history]
-  (let [steps      (filter custom/step? (completed-steps schedule history))
+  (let [steps      (filter (some-fn custom/step? :action) (map second (nemesis-steps history)))
         failed?    (some-fn :error :exception)
-        effective? (set (custom/names-in (remove failed? steps)))]
+        effective? (->> (group-by (juxt custom-name :step) steps)
+                        (filter #(not-any? failed? (val %)))
+                        (into #{} (map (comp first key))))]
     (concat (for [name (remove effective? (custom/names-in schedule))]
               (str "no step of " name " took effect"))
             (->> (filter failed? steps)
-                 (remove skipped?)
-                 (filter (fn [{:keys [value]}]
-                           (or (seq (:effects value)) (not (effective? (:name value))))))
+                 (remove #(= :skipped (reason %)))
+                 (filter #(or (may-have-left-a-fault? %) (not (effective? (custom-name %)))))
                  (map failure-message)
                  distinct))))
 

@@ -1,5 +1,5 @@
 (ns gossip-rs.nemesis.custom
-  "Executes the steps of the nemeses that `gossip-rs.custom` describes."
+  "Calls the :invoke of the nemeses that `gossip-rs.custom` describes."
   (:require
    [clojure.string :as str]
    [gossip-rs.cluster :as cluster]
@@ -50,7 +50,7 @@
                         invoke
                         (:effects value))]
     (if (empty? (:nodes value))
-      (assoc op :error [:skipped "another fault has stopped or removed its nodes"])
+      (assoc op :error [:skipped "another fault is in its way"])
       (do (checked)
           op))))
 

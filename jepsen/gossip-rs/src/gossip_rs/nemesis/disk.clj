@@ -23,6 +23,7 @@
   [damage-count test {{:keys [node how]} :value, :as op}]
   (membership/require-all-members! test op)
   (c/with-node test node
+    (disk/prepare-damage! how)
     (db/kill! (:db test) test node)
     (gdb/set-state! test node :damaged? true, :out? true)
     (let [first?               (= 1 (swap! damage-count inc))

@@ -142,9 +142,14 @@
     :next-op        (fn [worker] op); see `gossip-rs.op`. If it returns nil, the
                     worker requests a lease
     :contended      how many shards the workers compete for at a time
-    :ops-per-shard  about how many operations each root shard gets (default 400)"
-  [opts lease-opts]
-  (let [lease-opts (merge {:ops-per-shard 400} lease-opts)
+    :ops-per-shard  about how many operations each root shard gets (default 400)
+
+  The command line overrides the last two."
+  [{:keys [contended-shards], :as opts} lease-opts]
+  (let [lease-opts (merge {:ops-per-shard 400}
+                          lease-opts
+                          (select-keys opts [:ops-per-shard])
+                          (when contended-shards {:contended contended-shards}))
         groups     (shard-groups opts lease-opts)]
     {:threads         (:workers opts)
      :init-generator  (gen/on-threads #{0} (start-run opts run (into [] cat groups)))

@@ -117,6 +117,10 @@ impl Cluster {
     /// # Errors
     /// The disk could not be damaged, or the node could not be started.
     pub async fn damage_disk(&mut self, number: usize, damage: Damage, only_live: bool) -> Result<(String, bool)> {
+        let earlier = damage::copy(&self.nodes[number].data).context("copying the data folder")?;
+        if matches!(damage, Damage::Restore { .. }) {
+            tokio::time::sleep(damage::EARLIER_BY).await;
+        }
         if self.is_up(number) {
             self.kill(number).await?;
         }
@@ -125,7 +129,7 @@ impl Cluster {
         let node = &mut self.nodes[number];
         node.membership = Membership::Leaving;
         let intact = damage::copy(&node.data).context("copying the data folder")?;
-        let Damaged { what, is_live } = damage::damage(&node.data, damage, only_live)
+        let Damaged { what, is_live } = damage::damage(&node.data, earlier.path(), damage, only_live)
             .with_context(|| format!("damaging {}", node.data.display()))?;
         let damaged = damage::copy(&node.data).context("copying the data folder")?;
         let name = node.name.clone();
