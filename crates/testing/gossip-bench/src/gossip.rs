@@ -17,6 +17,7 @@ use crate::services::{NODES, Replicated, Service};
 
 pub(crate) const RUN: &str = "bench";
 pub(crate) const LEASE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A gossip-rs cluster, with or without TLS.
 pub(crate) struct Gossip<const TLS: bool> {
@@ -139,7 +140,7 @@ impl<const TLS: bool> Gossip<TLS> {
 
     /// A client that follows the leader and retries.
     pub(crate) fn client(&self, endpoints: Vec<String>) -> Result<Client> {
-        let options = Options { deadline: Duration::from_secs(120), ..Options::default() };
+        let options = Options { deadline: DEADLINE, ..Options::default() };
         Ok(Client::lazy_tls(endpoints, options, self.tls.clone())?)
     }
 
@@ -179,7 +180,9 @@ impl<const TLS: bool> Service for Gossip<TLS> {
     }
 
     async fn connect(&self, endpoint: &str) -> Result<Client> {
-        let client = self.client(vec![endpoint.into()])?.pinned(endpoint);
+        // A pinned client makes one attempt. Its timeout would hide every write that takes longer.
+        let options = Options { deadline: DEADLINE, attempt: DEADLINE, ..Options::default() };
+        let client = Client::lazy_tls(vec![endpoint.into()], options, self.tls.clone())?.pinned(endpoint);
         client.status().await?;
         Ok(client)
     }
