@@ -5,7 +5,7 @@
 
 use super::api::{NodeId, Refusal};
 use super::group::Group;
-use super::health::HUNG_DISK;
+use super::health::{HUNG_DISK, Unhealthy};
 use super::machine::StateMachine;
 use super::members::Caller;
 use crate::time::Time;
@@ -23,8 +23,10 @@ pub(super) enum Goal {
     /// Needs a majority of the other voters, which is healthy and has stored `test_entry`.
     /// Otherwise nothing could be committed afterwards, not even the addition of a node.
     Remove { node: NodeId, test_entry: u64 },
-    /// Needs this voter to be healthy, or else any other.
-    Transfer { to: Option<NodeId> },
+    /// Needs this voter to be healthy, and to respond after the request, because a healthy one may have just stopped.
+    TransferTo { node: NodeId, requested: Time },
+    /// Needs any other voter to be healthy.
+    Transfer,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -61,8 +63,8 @@ impl<M: StateMachine> Group<M> {
                 let majority = remaining.len() / 2 + 1;
                 (remaining, majority)
             }
-            Goal::Transfer { to: Some(to) } => (vec![to], 1),
-            Goal::Transfer { to: None } => (self.other_voters(), 1),
+            Goal::TransferTo { node, .. } => (vec![node], 1),
+            Goal::Transfer => (self.other_voters(), 1),
         }
     }
 
@@ -71,9 +73,17 @@ impl<M: StateMachine> Group<M> {
         if let Err(reason) = self.health(voter) {
             return Some(reason.text());
         }
-        let Goal::Remove { test_entry, .. } = goal else { return None };
-        let is_writing = self.has_stored(voter, test_entry) && self.is_responsive(voter);
-        (!is_writing).then_some("has not stored a new entry")
+        match goal {
+            Goal::Remove { test_entry, .. } => {
+                let is_writing = self.has_stored(voter, test_entry) && self.is_responsive(voter);
+                (!is_writing).then_some("has not stored a new entry")
+            }
+            Goal::TransferTo { requested, .. } => {
+                let has_responded = self.contacts.get(voter).message > Some(requested);
+                (!has_responded).then_some(Unhealthy::Silent.text())
+            }
+            Goal::Transfer => None,
+        }
     }
 
     fn carry_out(&mut self, caller: Caller, goal: Goal) -> Result<(), Refusal> {
@@ -81,7 +91,8 @@ impl<M: StateMachine> Group<M> {
             Goal::Remove { node, .. } if node != self.id => return self.propose_removal(caller, node),
             // Raft would let a leader continue after its own removal.
             Goal::Remove { .. } => (None, true),
-            Goal::Transfer { to } => (to, false),
+            Goal::TransferTo { node, .. } => (Some(node), false),
+            Goal::Transfer => (None, false),
         };
         let to = to.or_else(|| self.successor()).expect("the guard has found a healthy voter");
         self.start_transfer(caller.0, to, for_removal);

@@ -43,8 +43,9 @@ impl<M: StateMachine> Group<M> {
 
         match name.map(voter).transpose()? {
             Some(node) if node == self.id => self.outputs.push_back(Output::Changed { token, node }),
+            Some(node) => self.guard((token, None), Goal::TransferTo { node, requested: self.now }),
             None if self.other_voters().is_empty() => return Err(bad("there is no other voter".into())),
-            to => self.guard((token, None), Goal::Transfer { to }),
+            None => self.guard((token, None), Goal::Transfer),
         }
         Ok(())
     }

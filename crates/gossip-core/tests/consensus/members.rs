@@ -160,6 +160,20 @@ fn a_transfer_to_a_hung_disk_pauses_writes_only_briefly() {
 }
 
 #[test]
+fn a_transfer_to_a_node_that_has_just_stopped_is_refused_without_pausing_writes() {
+    let (mut net, leader) = Net::settled(3, 10);
+    let target = leader % 3 + 1;
+    net.crash(target);
+    let transfer = net.change(leader, Change::TransferLeader { to: Some(format!("n{target}")) });
+    let write = net.submit(leader, 1, NO_WAIT);
+    net.run(SECOND * 2);
+
+    let refusal = Refusal::BadChange { field: "to", problem: format!("n{target} does not respond") };
+    assert_eq!(net.replies[&transfer], Reply::Refused(refusal));
+    assert_eq!(net.replies[&write], Reply::Applied(Ok(1)));
+}
+
+#[test]
 fn a_successor_that_serves_clients_is_preferred() {
     for offset in [0, 1] {
         let (mut net, leader) = Net::settled(3, 10);
