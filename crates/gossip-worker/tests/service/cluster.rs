@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use gossip_client::{Consistency, Cursor, OpId};
+use gossip_client::{Client, Consistency, Cursor, OpId};
 use nix::sys::signal::Signal;
+use tokio::task::JoinSet;
 
 use crate::kit::{Cluster, RUN, STABLE_LEADER, retried, until};
 
@@ -80,4 +81,23 @@ async fn leadership_is_transferred_to_the_named_node() {
     }
     let unknown = cluster.client.transfer_leader(Some("n9")).await.unwrap_err();
     assert_eq!(unknown.reason, "BAD_CHANGE");
+}
+
+#[tokio::test]
+async fn a_leader_does_not_redirect_to_itself_during_a_transfer() {
+    let cluster = Cluster::start(3, &[STABLE_LEADER]).await;
+    let leader = cluster.leader().await;
+    let client = cluster.long_attempt_at(leader);
+    let first_redirect = async |client: Client| loop {
+        let error = client.start_run(OpId::random(), "missing").await.unwrap_err();
+        if error.reason == "NOT_LEADER" {
+            return error;
+        }
+    };
+
+    let writers: JoinSet<_> = (0..16).map(|_| first_redirect(client.clone())).collect();
+    cluster.client.transfer_leader(None).await.unwrap();
+    for redirect in writers.join_all().await {
+        assert_ne!(redirect.leader_address(), Some(&cluster.nodes[leader].address[..]), "{redirect}");
+    }
 }
