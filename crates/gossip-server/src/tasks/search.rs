@@ -1,7 +1,8 @@
-//! Looks for the members that this node cannot reach, because they may have moved.
+//! Finds the new addresses of members that this node cannot reach.
 //!
-//! It tries the `--join` addresses, and those of the nodes that have called this one. A node that has lost contact with
-//! its cluster also asks any member that it finds where the others are. What it finds is never recorded in the log.
+//! The node tries its `--join` addresses, and the addresses of the nodes that have connected to it. If it cannot reach
+//! a leader, it also fetches the member list from each node that responds, and tries the addresses in that list.
+//! Only this node uses the results. They are not written to the log.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
