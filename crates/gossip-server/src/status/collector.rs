@@ -89,8 +89,8 @@ pub(super) struct Collector {
     clock: LeaseClock,
     all: Option<Cached<AllRuns>>,
     details: BTreeMap<RunKey, Cached<Arc<RunDetail>>>,
-    /// The reports of ended runs, which no longer change.
-    ended: Arc<BTreeMap<RunKey, Arc<RunReport>>>,
+    /// The reports that stay valid until their runs change.
+    reusable: Arc<BTreeMap<RunKey, Arc<RunReport>>>,
     rates: BTreeMap<RunKey, RateWindow>,
 }
 
@@ -104,7 +104,7 @@ impl Collector {
             clock: LeaseClock::default(),
             all: None,
             details: BTreeMap::new(),
-            ended: Arc::default(),
+            reusable: Arc::default(),
             rates: BTreeMap::new(),
         };
         (collector, Reports(sender))
@@ -151,8 +151,8 @@ impl Collector {
         let mut from = None;
         let now = self.clock.estimate(&status, started);
         loop {
-            let ended = Arc::clone(&self.ended);
-            let batch = core.inspect(move |state| Batch::copy(state, from.as_ref(), &ended)).await?;
+            let reusable = Arc::clone(&self.reusable);
+            let batch = core.inspect(move |state| Batch::copy(state, from.as_ref(), &reusable)).await?;
             reports.extend(batch.unchanged);
             for run in batch.copied {
                 let mut report = RunReport::new(&run, now);
@@ -173,8 +173,9 @@ impl Collector {
         }
 
         self.rates = rates;
-        let ended = reports.iter().filter(|report| report.status.is_terminal());
-        self.ended = Arc::new(ended.map(|run| ((run.tenant.clone(), run.name.clone()), Arc::clone(run))).collect());
+        let reusable = reports.iter().filter(|report| !report.depends_on_time());
+        let keyed = reusable.map(|run| ((run.tenant.clone(), run.name.clone()), Arc::clone(run)));
+        self.reusable = Arc::new(keyed.collect());
 
         reports.sort_by_key(|report| report.display_order());
         let all = AllRuns::from(reports);
@@ -214,7 +215,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub(super) fn copy(state: &State, from: Option<&RunKey>, ended: &BTreeMap<RunKey, Arc<RunReport>>) -> Self {
+    pub(super) fn copy(state: &State, from: Option<&RunKey>, reusable: &BTreeMap<RunKey, Arc<RunReport>>) -> Self {
         let mut batch = Batch::default();
         let mut shards = 0;
         for (visited, run) in state.runs_from(from).enumerate() {
@@ -223,7 +224,7 @@ impl Batch {
                 batch.next = Some(key);
                 break;
             }
-            match ended.get(&key).filter(|report| report.changed_at == run.changed_at()) {
+            match reusable.get(&key).filter(|report| report.changed_at == run.changed_at()) {
                 Some(report) => batch.unchanged.push(Arc::clone(report)),
                 None => {
                     shards += run.shard_count();

@@ -32,6 +32,8 @@ pub(super) struct RunReport {
     pub(super) shards: Tally,
     /// The number of workers with a live lease.
     pub(super) workers: u64,
+    /// Whether any shard has a lease, even an expired one.
+    has_leases: bool,
     /// The items of a pool whose live lease belongs to a worker that is no longer a member.
     abandoned: u64,
     /// The items of a pool that are abandoned, or whose owner has reported a failure.
@@ -76,11 +78,13 @@ impl RunReport {
     pub(super) fn new(run: &FrozenRun, now: Stamp) -> Self {
         let mut shards = Tally::default();
         let mut workers = HashSet::new();
+        let mut has_leases = false;
         let mut abandoned = 0;
         let mut failing = 0;
         for shard in run.leaves() {
             let phase = Phase::of(&shard, now);
             shards[phase] += 1;
+            has_leases |= shard.lease.is_some();
             if let (Phase::Leased | Phase::Stuck, Some((worker, ..))) = (phase, shard.lease) {
                 workers.insert(worker);
                 let is_member = run.members.get(worker).is_some_and(|deadline| now < *deadline);
@@ -105,6 +109,7 @@ impl RunReport {
             progress,
             shards,
             workers: workers.len() as u64,
+            has_leases,
             abandoned,
             failing,
             rate: None,
@@ -114,6 +119,11 @@ impl RunReport {
     /// Adds this report to the run's samples, and sets the rate from them.
     pub(super) fn observe_rate(&mut self, window: &mut RateWindow) {
         self.rate = window.observe(Instant::now(), self.progress[Phase::Done], self.shards[Phase::Leased] > 0);
+    }
+
+    /// Whether a later report may differ, although the run has not changed.
+    pub(super) fn depends_on_time(&self) -> bool {
+        self.has_leases || self.rate.is_some()
     }
 
     /// Whether the run is a pool or holds a tenant's locks. Its progress is then the part of its shards that is held.
