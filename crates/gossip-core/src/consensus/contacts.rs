@@ -20,6 +20,8 @@ pub(crate) struct Contact {
     pub(super) confirmed: Option<Time>,
     /// The last time that the peer has sent. It may decrease, because a clock starts again when its machine does.
     pub(super) peer_time: Option<Time>,
+    /// The time in the peer's last request for a pre-vote.
+    pub(super) pre_vote: Option<Time>,
 }
 
 #[derive(Debug)]

@@ -191,6 +191,7 @@ impl<M: StateMachine> Group<M> {
             // These have waited behind entries or for the disk, so a heartbeat may have overtaken them.
             MessageType::MsgAppend if is_newest => contact.record_report(report, self.now),
             MessageType::MsgAppendResponse if is_newest => contact.peer_time = report.sent,
+            MessageType::MsgRequestPreVote => contact.pre_vote = wire::pre_vote_time(message),
             _ => {}
         }
     }
@@ -209,5 +210,6 @@ impl<M: StateMachine> Group<M> {
         };
         self.readiness.leader_commit = self.readiness.leader_commit.max(commit);
         self.readiness.silent_ticks = 0;
+        self.readiness.leader_heard_at = self.now;
     }
 }

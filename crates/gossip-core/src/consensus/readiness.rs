@@ -31,6 +31,8 @@ pub(super) struct Readiness {
     pub(super) leader_commit: u64,
     /// The number of election ticks since a leader's last message.
     pub(super) silent_ticks: usize,
+    /// When that message arrived.
+    pub(super) leader_heard_at: Time,
 }
 
 impl Contact {

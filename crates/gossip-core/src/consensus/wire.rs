@@ -6,6 +6,7 @@
 //! | heartbeat, its response, append | `reject_hint` | the echo: the receiver's latest time that the sender has seen |
 //! | heartbeat, append | `reject` | the follower does not keep up |
 //! | heartbeat | `index`, `log_term` | the leader's delay in milliseconds, and its cause |
+//! | pre-vote request, its response | `reject_hint` | the time of the request, in milliseconds |
 //! | `MsgTimeoutNow` | `log_term` | the cause of the transfer |
 //! | a repeated `MsgAppend` | `context` | the terms of its omitted entries |
 //! | `MsgCheckQuorum`, which Raft never sends | `context` | a ping or a pong |
@@ -108,6 +109,15 @@ pub(super) fn set_report(message: &mut Message, report: Report) {
     message.commit_term = report.sent.map_or(0, Time::as_millis);
     message.reject_hint = report.echo.map_or(0, Time::as_millis);
     message.reject = report.is_behind;
+}
+
+/// `None` if the other node's release does not send it.
+pub(super) fn pre_vote_time(message: &Message) -> Option<Time> {
+    (message.reject_hint > 0).then(|| Time::from_millis(message.reject_hint))
+}
+
+pub(super) fn set_pre_vote_time(message: &mut Message, time: Option<Time>) {
+    message.reject_hint = time.map_or(0, Time::as_millis);
 }
 
 /// Replaces the entries of an append with their terms, from which the follower can still detect a diverged log.

@@ -75,13 +75,16 @@ fn a_latency_peak_causes_no_election_and_does_not_delay_a_later_failover() {
 #[test]
 fn a_leader_resumes_its_term_after_a_sudden_rise_of_the_latency() {
     for (nodes, round_trip) in [(3, 300), (3, 600), (3, 1_000), (5, 1_000)] {
-        for seed in 0..5 {
+        // In an idle cluster all logs are equal, so every node could win an election.
+        for (seed, is_idle) in (0..10).zip([false, true].into_iter().cycle()) {
             let (mut net, leader) = Net::settled(nodes, seed);
             net.latency = round_trip / 2;
-            // Timestamps after the mark of a comparison must not be above those of the resumed leader.
-            net.input(leader, Input::Compare);
-            net.run(SECOND / 10);
-            net.submit(leader, 1, NO_WAIT);
+            if !is_idle {
+                // Timestamps after the mark of a comparison must not be above those of the resumed leader.
+                net.input(leader, Input::Compare);
+                net.run(SECOND / 10);
+                net.submit(leader, 1, NO_WAIT);
+            }
 
             net.run(Duration::from_millis(2 * round_trip + 100));
             assert_serves(&mut net, leader);
