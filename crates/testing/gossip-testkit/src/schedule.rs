@@ -222,6 +222,16 @@ pub struct Step {
     pub action: Action,
 }
 
+impl Step {
+    /// When the step is over. Only a custom one has a duration.
+    fn end_ms(&self) -> u64 {
+        match &self.action {
+            Action::Custom(step) => self.at_ms + step.millis,
+            _ => self.at_ms,
+        }
+    }
+}
+
 /// The complete fault schedule of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {

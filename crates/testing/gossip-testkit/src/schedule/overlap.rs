@@ -196,7 +196,7 @@ fn draw(planner: Planner, programs: &BTreeMap<Track, Program>, seed: u64, shape:
             for step in fault.iter_mut().filter(|step| step.action == Action::Grow) {
                 step.at_ms = feasible(step.at_ms).min(end);
             }
-            at = fault.iter().map(|step| step.at_ms).max().unwrap_or(at);
+            at = fault.iter().map(Step::end_ms).max().unwrap_or(at);
             steps.extend(fault);
 
             // A track is active for about a third of the time, so that the cluster usually has a majority.
@@ -284,6 +284,16 @@ mod tests {
             let outages = outages(&schedule.steps, nodes);
             let without_majority = (0..300).filter(|s| next_moment(&outages, nodes / 2, s * 1000) > s * 1000).count();
             assert!((5..180).contains(&without_majority), "seed {seed}: {without_majority} s");
+        }
+    }
+
+    #[test]
+    fn a_custom_step_ends_before_the_next_one_begins() {
+        let list = Nemesis::turns(&[Nemesis::Combined, Nemesis::Custom]);
+        for seed in 0..20 {
+            let mut steps = Planner::default().build(list, seed, SHAPE).steps;
+            steps.retain(|step| matches!(step.action, Action::Custom(_)));
+            assert!(steps.len() > 10 && steps.windows(2).all(|pair| pair[0].end_ms() < pair[1].at_ms), "seed {seed}");
         }
     }
 

@@ -13,7 +13,7 @@
 
 (defn- plan
   [nemesis time-limit]
-  (verify/plan {:nodes ["n1" "n2" "n3"], :nemesis nemesis, :test-seed 1, :time-limit time-limit}))
+  (verify/plan {:nodes ["n1" "n2" "n3"], :nemesis nemesis, :test-seed 3, :time-limit time-limit}))
 
 (defn- first-fault
   "Executes a nemesis's first fault. Returns its :start, its :stop and the run's :doubts."
