@@ -31,11 +31,13 @@
 
 (defn- with-defaults
   "The first release stored neither the drift margin, which has never changed, nor the
-  longest extension of the load, which only generators use."
+  longest extension of the load, which only generators use. The test's metadata must
+  survive, because Jepsen needs it to store new results."
   [test]
-  (merge {:max-extension-s 0}
-         (update test :drift-margin-ppm
-                 #(or % (:drift-margin-ppm (verify/plan (select-keys test [:nodes])))))))
+  (-> test
+      (update :max-extension-s #(or % 0))
+      (update :drift-margin-ppm
+              #(or % (:drift-margin-ppm (verify/plan (select-keys test [:nodes])))))))
 
 (defn for-analysis
   [stored]

@@ -10,6 +10,7 @@
    [gossip-rs.guide :as guide]
    [gossip-rs.hosts :as hosts]
    [gossip-rs.options :as options]
+   [gossip-rs.part :as part]
    [gossip-rs.part.scan :as scan]
    [gossip-rs.plan :as plan]
    [gossip-rs.stored :as stored]
@@ -122,7 +123,12 @@
                                      (history/history (map lose-checkpoints history))
                                      {})]
           (is (= [false false true] (verdicts results [:linearizable :elle :watches])))
-          (is (false? (:valid? results))))))))
+          (is (false? (:valid? results)))))
+      (testing "its new results replace the stored ones"
+        (let [folder (str (store/path test))]
+          (stored/check! (assoc (stored/for-analysis (store/test folder))
+                                :checker (part/checker (constantly {:valid? false}))))
+          (is (false? (:valid? (:results (store/test folder))))))))))
 
 (deftest the-readmes-composed-workload-runs
   (guide/with-example "gossip-rs.workload.parking"

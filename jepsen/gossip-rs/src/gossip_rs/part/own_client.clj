@@ -97,7 +97,7 @@
         missing   (remove succeeded (distinct (map :f ops)))]
     (cond
       ;; The result of `jepsen.independent/checker`.
-      (seq failures)       (assoc result :summary (str "keys that failed: "
+      (seq failures)       (assoc result :summary (str "invalid keys: "
                                                        (str/join " " (take 10 failures))
                                                        "; see independent/"))
       (not (true? valid?)) result
