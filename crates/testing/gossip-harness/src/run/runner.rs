@@ -262,7 +262,7 @@ impl Run {
 
     /// Client options with few retries, so that the outcome of a call often stays unknown.
     fn worker_options(&self, retries: u32) -> Options {
-        let attempt = ATTEMPT.min(Duration::from_millis(self.spec.lease_ms()) / 2);
+        let attempt = ATTEMPT.min(Duration::from_millis(self.spec.workload.lease_ms()) / 2);
         Options { deadline: attempt * 2, attempt, retries, ..Options::default() }
     }
 
