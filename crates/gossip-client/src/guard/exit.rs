@@ -8,7 +8,7 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::endpoints::{LAST_WAIT, Pool};
+use crate::route::endpoints::{LAST_WAIT, Pool};
 
 /// The endpoints for which a runtime's shutdown has waited in vain. It does not wait again for each of their clients.
 static UNRESPONSIVE: Mutex<Vec<(Id, Vec<String>)>> = Mutex::new(Vec::new());

@@ -1,8 +1,8 @@
 //! Completes or parks a shard.
 
 use super::LeaseGuard;
+use crate::call::flow::Class;
 use crate::error::Error;
-use crate::flow::Class;
 use crate::reason::Reason;
 
 /// How the work on a shard ends.

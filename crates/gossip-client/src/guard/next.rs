@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{LeaseGuard, LeaseOptions, NoGuard, Request};
+use crate::call::flow::Class;
+use crate::call::retry::ExtraRetries;
 use crate::client::Client;
 use crate::error::Error;
-use crate::flow::Class;
 use crate::reason::Reason;
-use crate::retry::ExtraRetries;
-use crate::types::Consistency;
+use crate::values::types::Consistency;
 
 /// How long a claim queues before we check the run again. The worker that should complete the run may have died.
 const QUEUE_TIME: Duration = Duration::from_secs(20);

@@ -17,17 +17,17 @@ use super::exit::{self, Releasing};
 use super::keeper::{Timing, keep, last_moment, next_renewal};
 use super::ownership::{Ownership, Registration};
 use super::request::{NoGuard, Request, Source};
+use crate::call::flow::Class;
+use crate::call::retry::ExtraRetries;
 use crate::client::Client;
 use crate::clock::{Moment, RuntimeClock, without_margin};
-use crate::endpoints::Pool;
 use crate::error::{Error, LEASE_LOST, TRANSPORT};
-use crate::flow::Class;
-use crate::opid::OpId;
 use crate::options::Options;
-use crate::place::{self, LogPlace, with_place};
 use crate::reason::Reason;
-use crate::retry::ExtraRetries;
-use crate::types::{Grant, LeaseRef};
+use crate::route::endpoints::Pool;
+use crate::values::opid::OpId;
+use crate::values::place::{self, LogPlace, with_place};
+use crate::values::types::{Grant, LeaseRef};
 
 /// How often a delayed release reads the client's clock.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(250);

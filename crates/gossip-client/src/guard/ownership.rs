@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use super::belief::{LeaseValidity, Lost};
 use crate::client::Client;
-use crate::endpoints::Pool;
-use crate::types::Grant;
+use crate::route::endpoints::Pool;
+use crate::values::types::Grant;
 
 /// The tenant, run, shard, worker and fence. Leases of different clusters can have the same key.
 type Key = ([String; 4], u64);

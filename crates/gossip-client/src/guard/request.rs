@@ -5,13 +5,13 @@ use std::time::Duration;
 use gossip_proto::v1;
 
 use super::LeaseOptions;
+use crate::call::flow::Class;
+use crate::call::retry::{ExtraRetries, Kind};
 use crate::client::Client;
-use crate::convert::millis;
 use crate::error::Error;
-use crate::flow::Class;
-use crate::opid::OpId;
-use crate::retry::{ExtraRetries, Kind};
-use crate::types::Grant;
+use crate::values::convert::millis;
+use crate::values::opid::OpId;
+use crate::values::types::Grant;
 
 /// A longer wait would overflow a deadline.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(u32::MAX as u64);

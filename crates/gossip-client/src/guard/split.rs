@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use super::LeaseGuard;
-use crate::convert::need;
+use crate::call::flow::Class;
+use crate::call::retry::ExtraRetries;
 use crate::error::Error;
-use crate::flow::Class;
-use crate::retry::ExtraRetries;
-use crate::types::Consistency;
+use crate::values::convert::need;
+use crate::values::types::Consistency;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
