@@ -1,5 +1,5 @@
 //! Decides which node gets the next attempt.
 
-pub(crate) mod endpoints;
-pub(crate) mod follow;
-pub(crate) mod learned;
+pub(crate) mod requests;
+pub(crate) mod router;
+pub(crate) mod routing;

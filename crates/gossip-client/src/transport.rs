@@ -1,5 +1,6 @@
 //! Connections to single nodes, and the credentials that requests carry.
 
+pub(crate) mod address;
 pub(crate) mod bytes_codec;
 pub(crate) mod connection;
 pub(crate) mod last_commit;

@@ -1,6 +1,5 @@
 //! Watches a run, and resumes after broken streams and failovers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_proto::v1;
@@ -11,11 +10,11 @@ use tonic::Streaming;
 use crate::api::runs::service;
 use crate::call::flow::Class;
 use crate::call::retry::ExtraRetries;
-use crate::client::{Client, Served};
+use crate::client::Client;
+use crate::client::attempt::Served;
 use crate::error::{DEADLINE, Error, TRANSPORT};
 use crate::options::Options;
-use crate::route::endpoints::Direction;
-use crate::transport::connection::Connection;
+use crate::route::router::Outcome;
 use crate::values::convert;
 use crate::values::types::{Read, RunInfo, RunStatus};
 
@@ -100,7 +99,7 @@ impl Watcher {
                 self.over = true;
                 return Some(Err(error));
             };
-            self.client.turn_away(&connection);
+            self.client.observe(&connection.address, Instant::now(), Outcome::of(&error, false));
             sleep(error.retry_after.unwrap_or(PAUSE)).await;
         }
         None
@@ -145,10 +144,5 @@ impl Client {
         let until_deadline = ExtraRetries::NONE.transient_while(move |elapsed| retries > 0 && elapsed < deadline);
         let client = self.managed(Class::Read, until_deadline);
         client.open_stream(request, |channel, request| async move { service(channel).watch_run(request).await }).await
-    }
-
-    fn turn_away(&self, failed: &Arc<Connection>) {
-        self.pool().choose(Direction::Away(failed.address.clone()));
-        self.pool().reconnect(failed, Duration::ZERO);
     }
 }

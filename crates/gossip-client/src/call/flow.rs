@@ -16,6 +16,7 @@ use self::window::{CallId, Window};
 pub(crate) use self::window::{Class, Group};
 use crate::error::Error;
 use crate::reason::Reason;
+use crate::route::router::Outage;
 
 /// A waiter without a response for this long is assumed to be in the node's queue.
 const TIME_TO_QUEUE: Duration = Duration::from_millis(100);
@@ -113,15 +114,13 @@ impl Ticket {
         self.flow.update(|state, now| state.window.answered(self.call, now));
     }
 
-    /// Records an error after which the call pauses. A node's rejection concerns only the call's own group.
-    pub(crate) fn failed(&self, error: &Error) {
+    /// Records an error after which the call pauses. The router decides whether it is part of an outage. A node's
+    /// rejection concerns only the call's own group.
+    pub(crate) fn failed(&self, error: &Error, outage: Option<Outage>) {
         self.flow.update(|state, now| match (error.again(), error.kind()) {
-            // Unlike a timeout, this cannot be a slow commit.
-            (_, Reason::NotLeader | Reason::LeadershipLost) if error.leader_address().is_none() => {
-                state.window.failed(self.call, now);
-                state.window.limit_to_probes(self.call.class);
+            (Again::AtLeader | Again::Elsewhere, _) => {
+                outage.into_iter().for_each(|outage| state.window.failed(self.call, now, outage));
             }
-            (Again::AtLeader | Again::Elsewhere, _) => state.window.failed(self.call, now),
             (_, Reason::LeaseHeld | Reason::NoShardFree) => state.window.responded(self.call, false),
             _ => state.window.responded(self.call, true),
         });

@@ -9,22 +9,19 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::pin::pin;
 use std::time::Duration;
 
-use gossip_proto::errors::Again;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use self::policy::{Budget, LONGEST_PAUSE};
+use self::policy::Budget;
 pub(crate) use self::policy::{ExtraRetries, Kind, Policy};
 use crate::call::flow::Ticket;
 use crate::call::overdue::{Late, Overdue, Rejection};
 use crate::error::{DEADLINE, Error, UNREACHABLE};
-use crate::route::endpoints::Direction;
+use crate::route::router::Outage;
 
-/// An attempt's destination and timeout.
+/// An attempt's timeouts.
 #[derive(Debug)]
 pub(crate) struct Attempt {
-    pub(crate) direction: Direction,
-    /// When the previous attempt failed, which decided that direction.
-    pub(crate) last_failure: Option<Instant>,
+    pub(crate) is_retry: bool,
     /// How long the service may queue this attempt.
     pub(crate) wait: Duration,
     /// The time after which the attempt is overdue.
@@ -36,7 +33,8 @@ pub(crate) struct Attempt {
 /// An attempt that failed or is overdue.
 pub(crate) struct Failed<L> {
     pub(crate) error: Error,
-    pub(crate) address: String,
+    /// The router's view after this failure.
+    pub(crate) outage: Option<Outage>,
     pub(crate) late: Option<Late<L>>,
 }
 
@@ -59,8 +57,7 @@ where
         return Err(Error::own(DEADLINE, true, "nothing was sent, because this client's earlier calls are unanswered"));
     }
 
-    let mut direction = Direction::Stay;
-    let mut last_failure = None;
+    let mut is_retry = false;
     let mut overdue = Overdue::new(call_timeout);
     // A node's recent rejection is more informative than a later connection error.
     let mut last_response: Option<(Error, Instant)> = None;
@@ -68,14 +65,14 @@ where
     // The loop ends with the last error, and the time until which overdue attempts are still awaited.
     let (error, until) = loop {
         let sent_at = Instant::now();
-        let next = next_attempt(&policy, &budget, direction, last_failure);
+        let next = next_attempt(&policy, &budget, is_retry);
         let dequeued = sent_at + next.wait;
         let sent = pin!(attempt(next));
         let outcome = match ticket {
             Some(ticket) => overdue.during(pin!(ticket.run(sent))).await,
             None => overdue.during(sent).await,
         };
-        let Failed { error, address, late } = match outcome {
+        let Failed { error, outage, late } = match outcome {
             Break(answer) | Continue(Ok(answer)) => return Ok(answer),
             Continue(Err(failed)) => failed,
         };
@@ -96,15 +93,11 @@ where
             break (error, budget.end());
         }
         if !pause.is_zero()
-            && let Break(answer) = overdue.during(pin!(back_off(pause, &error, ticket, &budget))).await
+            && let Break(answer) = overdue.during(pin!(back_off(pause, &error, outage, ticket, &budget))).await
         {
             return Ok(answer);
         }
-
-        // While the call waited for the window, others have looked for the leader.
-        let has_queued = ticket.is_some() && failed_at.elapsed() > pause + LONGEST_PAUSE;
-        direction = if has_queued { Direction::Stay } else { direction_after(&error, address) };
-        last_failure = Some(failed_at);
+        is_retry = true;
 
         // A narrow link delivers in batches, so the earlier writes may have been answered since the timeout.
         let end = budget.end();
@@ -123,18 +116,13 @@ where
     await_overdue(&mut overdue, &policy, error, until, budget.end()).await
 }
 
-fn next_attempt(
-    policy: &Policy<'_>,
-    budget: &Budget<'_>,
-    direction: Direction,
-    last_failure: Option<Instant>,
-) -> Attempt {
+fn next_attempt(policy: &Policy<'_>, budget: &Budget<'_>, is_retry: bool) -> Attempt {
     let left = budget.end().saturating_duration_since(Instant::now());
     let wait = if policy.ticket.is_none_or(Ticket::may_wait) { budget.wait_left() } else { Duration::ZERO };
     let least_timeout = policy.ticket.map_or(Duration::ZERO, Ticket::least_timeout);
     let time = policy.attempt_timeout.max(least_timeout).saturating_add(wait).min(left);
     let limit = if budget.has_retries() { left } else { time };
-    Attempt { direction, last_failure, wait, time, limit }
+    Attempt { is_retry, wait, time, limit }
 }
 
 /// Ends a call that sends no more attempts. Unless an overdue one succeeds or is rejected, it fails with `error`.
@@ -165,17 +153,6 @@ where
     Err(Error { definite: kind == Kind::Read || overdue.is_definite(), ..error })
 }
 
-/// The destination of the next attempt, after this error from the node at `address`.
-fn direction_after(error: &Error, address: String) -> Direction {
-    match (error.again(), error.leader_address()) {
-        (Again::AtLeader | Again::Elsewhere, Some(leader)) if leader != address => {
-            Direction::To { leader: leader.into(), from: address }
-        }
-        (Again::AtLeader | Again::Elsewhere, _) => Direction::Away(address),
-        _ => Direction::Stay,
-    }
-}
-
 /// Waits for the window, while the call has time.
 async fn is_admitted(ticket: Option<&Ticket>, budget: &Budget<'_>) -> bool {
     let Some(ticket) = ticket else { return true };
@@ -188,9 +165,15 @@ async fn is_admitted(ticket: Option<&Ticket>, budget: &Budget<'_>) -> bool {
 }
 
 /// Pauses before a retry. A call with a ticket then waits for the window again.
-async fn back_off(pause: Duration, error: &Error, ticket: Option<&Ticket>, budget: &Budget<'_>) {
+async fn back_off(
+    pause: Duration,
+    error: &Error,
+    outage: Option<Outage>,
+    ticket: Option<&Ticket>,
+    budget: &Budget<'_>,
+) {
     let Some(ticket) = ticket else { return sleep(pause).await };
-    ticket.failed(error);
+    ticket.failed(error, outage);
     sleep(pause).await;
     ticket.requeue();
     is_admitted(Some(ticket), budget).await;

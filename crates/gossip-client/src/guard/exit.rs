@@ -8,7 +8,7 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::route::endpoints::{LAST_WAIT, Pool};
+use crate::client::shared::{LAST_WAIT, Shared};
 
 /// The endpoints for which a runtime's shutdown has waited in vain. It does not wait again for each of their clients.
 static UNRESPONSIVE: Mutex<Vec<(Id, Vec<String>)>> = Mutex::new(Vec::new());
@@ -23,17 +23,17 @@ pub(super) struct Releasing {
 /// Dropping this blocks until its [`Releasing`] is dropped, for at most [`LAST_WAIT`].
 #[derive(Debug)]
 pub(super) struct ExitDelay {
-    pool: Arc<Pool>,
+    shared: Arc<Shared>,
     runtime: Id,
     started: Instant,
     released_blocking: mpsc::Receiver<()>,
     released: oneshot::Receiver<()>,
 }
 
-pub(super) fn delay(pool: Arc<Pool>, runtime: &Handle) -> (Releasing, ExitDelay) {
+pub(super) fn delay(shared: Arc<Shared>, runtime: &Handle) -> (Releasing, ExitDelay) {
     let (_blocked_thread, released_blocking) = mpsc::channel();
     let (waiting_task, released) = oneshot::channel();
-    let delay = ExitDelay { pool, runtime: runtime.id(), started: Instant::now(), released_blocking, released };
+    let delay = ExitDelay { shared, runtime: runtime.id(), started: Instant::now(), released_blocking, released };
     (Releasing { _blocked_thread, waiting_task }, delay)
 }
 
@@ -54,18 +54,18 @@ impl ExitDelay {
 
 impl Drop for ExitDelay {
     fn drop(&mut self) {
-        if self.released.is_terminated() || !self.pool.is_in_background() {
+        if self.released.is_terminated() || !self.shared.routing.is_in_background() {
             return;
         }
         let unresponsive = || UNRESPONSIVE.lock().unwrap_or_else(PoisonError::into_inner);
-        let cluster = (self.runtime, self.pool.endpoints().to_vec());
+        let cluster = (self.runtime, self.shared.routing.endpoints().to_vec());
         if unresponsive().contains(&cluster) {
             return;
         }
-        let limit = LAST_WAIT.saturating_sub(self.started.elapsed()).min(self.pool.last_wait());
+        let limit = LAST_WAIT.saturating_sub(self.started.elapsed()).min(self.shared.last_wait());
         let begun = Instant::now();
         let outcome = self.released_blocking.recv_timeout(limit);
-        self.pool.waited(begun.elapsed());
+        self.shared.note_wait(begun.elapsed());
         // A short wait says nothing about the cluster.
         if outcome == Err(RecvTimeoutError::Timeout) && limit > LAST_WAIT / 2 {
             unresponsive().push(cluster);

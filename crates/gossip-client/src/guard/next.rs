@@ -46,10 +46,10 @@ impl LeaseGuard {
 
         loop {
             let outage_limit = LONGEST_OUTAGE.saturating_sub(last_served.elapsed());
-            let pool = client.pool().clone();
+            let shared = client.shared().clone();
             let retries = ExtraRetries::NONE
                 .transient_while(move |elapsed| elapsed < outage_limit)
-                .credentials_while(move |elapsed| pool.has_succeeded() && elapsed < options.lease);
+                .credentials_while(move |elapsed| shared.has_succeeded() && elapsed < options.lease);
             let claim = Request::claim(run, worker, LeaseOptions { wait, ..options });
 
             let error = match LeaseGuard::obtain(client, Request { retries: retries.clone(), ..claim }).await {

@@ -20,11 +20,11 @@ use super::request::{NoGuard, Request, Source};
 use crate::call::flow::Class;
 use crate::call::retry::ExtraRetries;
 use crate::client::Client;
+use crate::client::shared::Shared;
 use crate::clock::{Moment, RuntimeClock, without_margin};
 use crate::error::{Error, LEASE_LOST, TRANSPORT};
 use crate::options::Options;
 use crate::reason::Reason;
-use crate::route::endpoints::Pool;
 use crate::values::opid::OpId;
 use crate::values::place::{self, LogPlace, with_place};
 use crate::values::types::{Grant, LeaseRef};
@@ -49,7 +49,7 @@ const FIRST_RENEWALS: usize = 3;
 pub(super) struct Owner {
     pub(super) release_op: OpId,
     pub(super) ownership: Arc<Ownership>,
-    pool: Arc<Pool>,
+    shared: Arc<Shared>,
     /// The caller's runtime.
     runtime: Handle,
     release: Mutex<Option<oneshot::Sender<Release>>>,
@@ -103,9 +103,9 @@ impl Owner {
             registration: None,
         };
         let (release, released) = oneshot::channel();
-        let pool = client.pool().clone();
-        pool.move_to_background().unwrap_or(&runtime).spawn(task.run(reply, released, is_replaced));
-        Owner { release_op, ownership, pool, runtime, release: Mutex::new(Some(release)) }
+        let shared = client.shared().clone();
+        shared.routing.move_to_background().unwrap_or(&runtime).spawn(task.run(reply, released, is_replaced));
+        Owner { release_op, ownership, shared, runtime, release: Mutex::new(Some(release)) }
     }
 
     /// Has the task release the lease now.
@@ -116,7 +116,7 @@ impl Owner {
     /// Has the task stop renewing, and release the lease at this time. Only a handle's first instruction counts.
     pub(super) fn release_at(&self, not_before: Moment) {
         let Some(task) = self.take_sender() else { return };
-        let (releasing, delay) = exit::delay(self.pool.clone(), &self.runtime);
+        let (releasing, delay) = exit::delay(self.shared.clone(), &self.runtime);
         let _ = task.send(Release { not_before, releasing });
         self.runtime.spawn(delay.until_released());
     }

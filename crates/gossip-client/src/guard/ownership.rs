@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::belief::{LeaseValidity, Lost};
 use crate::client::Client;
-use crate::route::endpoints::Pool;
+use crate::client::shared::Shared;
 use crate::values::types::Grant;
 
 /// The tenant, run, shard, worker and fence. Leases of different clusters can have the same key.
@@ -34,7 +34,7 @@ pub(super) struct Ownership {
 
 struct Entry {
     ownership: Arc<Ownership>,
-    pool: Arc<Pool>,
+    shared: Arc<Shared>,
     granted_ms: u64,
 }
 
@@ -69,7 +69,7 @@ impl Ownership {
         let lease = &grant.lease;
         let key = ([client.tenant(), run.into(), lease.shard.clone(), lease.worker.clone()], lease.fence);
         let entry =
-            Entry { ownership: Arc::clone(self), pool: Arc::clone(client.pool()), granted_ms: grant.granted_ms };
+            Entry { ownership: Arc::clone(self), shared: Arc::clone(client.shared()), granted_ms: grant.granted_ms };
         lock(&owners).entry(key.clone()).or_default().push(entry);
         Registration { owners, key, ownership: Arc::clone(self) }
     }
@@ -78,7 +78,8 @@ impl Ownership {
 impl Entry {
     /// Clients of one cluster may have different endpoints. The time of the grant then identifies the lease.
     fn is_same_lease(&self, other: &Entry) -> bool {
-        let share_endpoint = self.pool.endpoints().iter().any(|endpoint| other.pool.endpoints().contains(endpoint));
+        let share_endpoint =
+            self.shared.routing.endpoints().iter().any(|endpoint| other.shared.routing.endpoints().contains(endpoint));
         share_endpoint || (self.granted_ms == other.granted_ms && self.granted_ms > 0)
     }
 }

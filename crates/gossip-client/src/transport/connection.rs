@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
@@ -10,8 +9,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
+use tonic::Request;
 use tonic::transport::Channel;
-use tonic::{Request, Status};
 
 use crate::transport::bytes_codec;
 use crate::transport::last_commit::LastCommit;
@@ -26,16 +25,15 @@ pub(crate) struct Connection {
     pub(crate) address: String,
     pub(crate) channel: Channel,
     pub(crate) pipeline: Pipeline,
-    /// When the last probe was answered. It is locked during a probe, so that all calls share one.
-    probed: Mutex<Option<Instant>>,
+    /// When the last ping was answered. It is locked during a ping, so that all calls share one.
+    pinged: Mutex<Option<Instant>>,
     /// The monitor for each interval that a call uses.
     monitors: std::sync::Mutex<BTreeMap<Duration, Weak<Monitor>>>,
-    has_responded: AtomicBool,
     pub(crate) last_commit: LastCommit,
 }
 
-/// A task that probes a connection for all calls that wait on it, and ends with the last of them. If each call woke up
-/// for each probe, thousands of waiters would occupy the client's thread.
+/// A task that pings a connection for all calls that wait on it, and ends with the last of them. If each call woke up
+/// for each ping, thousands of waiters would occupy the client's thread.
 #[derive(Debug)]
 struct Monitor {
     is_silent: watch::Receiver<bool>,
@@ -48,31 +46,16 @@ impl Connection {
             address: address.into(),
             channel,
             pipeline: Pipeline::new(Handle::current()),
-            probed: Mutex::default(),
+            pinged: Mutex::default(),
             monitors: std::sync::Mutex::default(),
-            has_responded: AtomicBool::new(false),
             last_commit: LastCommit::default(),
         }
     }
 
-    /// A new connection to the same address. Its requests may queue on the link behind those of this one.
-    pub(crate) fn replacement(&self, channel: Channel) -> Self {
-        let new = Connection { last_commit: self.last_commit.clone(), ..Connection::new(&self.address, channel) };
-        new.pipeline.inherit(&self.pipeline);
-        new
-    }
-
-    /// Whether a node has ever responded on this connection, even with an error.
-    pub(crate) fn has_responded(&self) -> bool {
-        self.has_responded.load(Ordering::Relaxed)
-    }
-
-    /// Records the outcome of a request, and returns whether it came from a node.
-    pub(crate) fn note_outcome<T>(&self, outcome: &Result<T, Status>) -> bool {
-        // Only a failure of the transport has a source.
-        let is_response = outcome.as_ref().err().is_none_or(|status| status.source().is_none());
-        self.has_responded.fetch_or(is_response, Ordering::Relaxed);
-        is_response
+    /// Prepares a new connection to replace `old`. Its requests may queue on the link behind those of that one.
+    pub(crate) fn replacing(self, old: &Connection) -> Self {
+        self.pipeline.inherit(&old.pipeline);
+        Connection { last_commit: old.last_commit.clone(), ..self }
     }
 
     /// Resolves when a request that is sent now is overdue, which is usually after `time`.
@@ -90,12 +73,13 @@ impl Connection {
     }
 
     /// Whether a node responds, even with an error.
-    pub(crate) async fn probe(&self) -> bool {
+    pub(crate) async fn ping(&self) -> bool {
         let response = Box::pin(bytes_codec::call(self.channel.clone(), HEALTH_CHECK, Request::new(Vec::new()))).await;
-        self.note_outcome(&response)
+        // Only a failure of the transport has a source.
+        response.err().is_none_or(|status| status.source().is_none())
     }
 
-    /// Sends a probe each `interval`, and resolves when one is not answered within that time.
+    /// Sends a ping each `interval`, and resolves when one is not answered within that time.
     ///
     /// A watch or a queued call may rightly get no response for minutes. A paused node would hold
     /// it until the keepalive closes the connection. That timeout must be long, because it fails
@@ -123,7 +107,7 @@ impl Connection {
         let connection = Arc::clone(self);
         let mut task = JoinSet::new();
         task.spawn(async move {
-            connection.unanswered_probe(interval).await;
+            connection.unanswered_ping(interval).await;
             report.send_replace(true);
         });
 
@@ -133,24 +117,24 @@ impl Connection {
         monitor
     }
 
-    /// Resolves when a probe is not answered within `interval`.
-    pub(crate) async fn unanswered_probe(&self, interval: Duration) {
+    /// Resolves when a ping is not answered within `interval`.
+    pub(crate) async fn unanswered_ping(&self, interval: Duration) {
         loop {
-            let probed = tokio::select! {
+            let pinged = tokio::select! {
                 biased;
-                probed = self.shared_probe(interval) => probed,
+                pinged = self.shared_ping(interval) => pinged,
                 () = self.overdue(interval, Duration::MAX, interval) => None,
             };
-            let Some(probed) = probed else { return };
-            sleep_until(probed + interval).await;
+            let Some(pinged) = pinged else { return };
+            sleep_until(pinged + interval).await;
         }
     }
 
-    async fn shared_probe(&self, interval: Duration) -> Option<Instant> {
-        let mut probed = self.probed.lock().await;
-        if probed.is_none_or(|at| at.elapsed() >= interval) {
-            *probed = self.probe().await.then(Instant::now);
+    async fn shared_ping(&self, interval: Duration) -> Option<Instant> {
+        let mut pinged = self.pinged.lock().await;
+        if pinged.is_none_or(|at| at.elapsed() >= interval) {
+            *pinged = self.ping().await.then(Instant::now);
         }
-        *probed
+        *pinged
     }
 }

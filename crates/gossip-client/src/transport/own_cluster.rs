@@ -1,20 +1,16 @@
 //! Keeps a client in the first cluster that answers it.
 //!
 //! Each request names that cluster, and a node of another one rejects it. Such an address counts as unreachable. Only
-//! when an endpoint leads to another cluster, and no node of the client's own responds for [`GONE_AFTER`], does the client
+//! when an endpoint leads to another cluster, and no node of the client's own responds for five seconds, does the client
 //! give up on its cluster. It then moves to the other one if that was restored from the same data, and fails otherwise.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use gossip_proto::identity::{CLUSTER, ClusterIdentity};
 use tonic::Request;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 use crate::transport::token::Token;
-
-/// Longer than the restart of a node, and well within a call's default deadline.
-pub(crate) const GONE_AFTER: Duration = Duration::from_secs(5);
 
 /// The credentials and the cluster that each request of a client carries.
 #[derive(Clone, Debug)]
@@ -40,8 +36,6 @@ pub(crate) struct OwnCluster(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     chosen: Option<Chosen>,
-    /// Whether a task is looking for a node of this cluster.
-    is_searching: bool,
     /// Whether the last search has found none, and none has responded since.
     is_gone: bool,
     has_met_other: bool,
@@ -114,24 +108,9 @@ impl OwnCluster {
         !std::mem::replace(&mut self.lock().has_met_other, true)
     }
 
-    /// Begins a search for a node of this cluster, unless one is running.
-    pub(crate) fn start_search(&self) -> Option<Search> {
-        let was_searching = std::mem::replace(&mut self.lock().is_searching, true);
-        (!was_searching).then(|| Search(self.clone()))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// A running search. Dropping it changes nothing.
-pub(crate) struct Search(OwnCluster);
-
-impl Search {
-    /// Ends a search that has found no node. `others` are the clusters at the client's endpoints.
-    pub(crate) fn give_up(self, others: Vec<ClusterIdentity>) {
-        let mut state = self.0.lock();
+    /// Gives up on a cluster in which no node responds. `others` are the clusters at the client's endpoints.
+    pub(crate) fn leave_for(&self, others: Vec<ClusterIdentity>) {
+        let mut state = self.lock();
         let Some(own) = state.chosen.as_ref().map(|chosen| chosen.identity.clone()) else { return };
         let has_others = !others.is_empty();
         let successor = others.into_iter().filter(|other| other.succeeds(&own)).max_by_key(|other| other.time);
@@ -141,11 +120,9 @@ impl Search {
             state.chosen = Some(successor);
         }
     }
-}
 
-impl Drop for Search {
-    fn drop(&mut self) {
-        self.0.lock().is_searching = false;
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -179,10 +156,10 @@ mod tests {
     #[test]
     fn a_client_moves_only_to_the_latest_restore_of_its_data() {
         let own = client_of("a-1");
-        own.start_search().unwrap().give_up(["x-9", "b-5.a-1", "b-6.a-1"].map(identity).into());
+        own.leave_for(["x-9", "b-5.a-1", "b-6.a-1"].map(identity).into());
         assert_eq!((own.header().unwrap(), own.is_gone()), ("b-6.a-1".parse().unwrap(), false));
 
-        own.start_search().unwrap().give_up(["a-1", "b-5.a-1"].map(identity).into());
+        own.leave_for(["a-1", "b-5.a-1"].map(identity).into());
         assert_eq!((own.header().unwrap(), own.is_gone()), ("b-6.a-1".parse().unwrap(), true));
         assert!(own.accepts(identity("b-6.a-1"), false) && !own.is_gone());
     }

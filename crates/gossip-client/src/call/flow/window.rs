@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::route::router::Outage;
+
 const MIN_LIMIT: usize = 32;
 const INITIAL_LIMIT: usize = 256;
 const MAX_LIMIT: usize = 4_096;
 
 /// The calls that keep trying: of each class during an outage, and of a group that a node rejects.
-const PROBES: usize = 4;
+const TRIALS: usize = 4;
 
 /// A connection has 4,096 streams, and each parked call occupies one.
 const MAX_PARKED: usize = 4_000;
@@ -83,7 +85,7 @@ struct Calls {
     queued: BTreeSet<CallId>,
     in_flight: BTreeSet<CallId>,
     /// During an outage: those of the calls in flight that were admitted since it began.
-    probes: Option<BTreeSet<CallId>>,
+    trials: Option<BTreeSet<CallId>>,
 }
 
 #[derive(Debug)]
@@ -150,7 +152,7 @@ impl Window {
 
             // Without a stream, one waiter of each group polls. So those for a busy lock cannot block a free one.
             let active = members.active.len();
-            if lacks_stream && active > 0 || members.is_rejected && active >= PROBES {
+            if lacks_stream && active > 0 || members.is_rejected && active >= TRIALS {
                 members.blocked.insert(call);
             } else {
                 members.active.insert(call);
@@ -161,8 +163,8 @@ impl Window {
 
         let calls = &mut self.classes[call.class as usize];
         calls.in_flight.insert(call);
-        if let Some(probes) = &mut calls.probes {
-            probes.insert(call);
+        if let Some(trials) = &mut calls.trials {
+            trials.insert(call);
         }
         self.first_sent.entry(call).or_insert(now);
         Some(call)
@@ -211,7 +213,7 @@ impl Window {
     /// duplicates could fill the link.
     pub(super) fn least_timeout(&self, class: Class) -> Duration {
         let calls = &self.classes[class as usize];
-        let is_busy = calls.probes.is_none() && calls.in_flight.len() > MIN_LIMIT / 2;
+        let is_busy = calls.trials.is_none() && calls.in_flight.len() > MIN_LIMIT / 2;
         if is_busy { self.slowest_usual_response() } else { Duration::ZERO }
     }
 
@@ -220,8 +222,8 @@ impl Window {
     }
 
     fn may_send(&self, class: Class) -> bool {
-        match &self.classes[class as usize].probes {
-            Some(probes) => probes.len() < PROBES,
+        match &self.classes[class as usize].trials {
+            Some(trials) => trials.len() < TRIALS,
             None => self.has_room(class),
         }
     }
@@ -235,7 +237,7 @@ impl Window {
             in_flight -= self.classes[Class::Write as usize].in_flight.len().saturating_sub(self.limit / 2);
         }
         // An overloaded worker must still learn that others can take its work.
-        in_flight < self.limit || class == Class::Read && own.in_flight.len() < PROBES
+        in_flight < self.limit || class == Class::Read && own.in_flight.len() < TRIALS
     }
 
     /// Records that the cluster has decided this call.
@@ -244,7 +246,7 @@ impl Window {
         if call.class == Class::Read {
             return self.responded(call, false);
         }
-        self.classes.iter_mut().for_each(|calls| calls.probes = None);
+        self.classes.iter_mut().for_each(|calls| calls.trials = None);
         self.members(call).is_rejected = false;
         let Some(sent) = self.timed_from(call) else { return };
 
@@ -284,24 +286,21 @@ impl Window {
         }
     }
 
-    /// Records a sign of an outage. The call stays in flight, so that its retry delay slows the others too.
-    pub(super) fn failed(&mut self, call: CallId, now: Instant) {
-        if let Some(sent) = self.timed_from(call) {
-            // If commits take longer than an attempt, every call has a timeout before it succeeds.
-            if now - sent < self.slowest_usual_response() {
-                return;
-            }
-            if self.classes[call.class as usize].probes.is_none() {
-                self.shrink(sent, now);
-            }
+    /// Records a failure in an outage. The call stays in flight, so that its retry delay slows the others too.
+    pub(super) fn failed(&mut self, call: CallId, now: Instant, outage: Outage) {
+        let sent = self.timed_from(call);
+        // If commits take longer than an attempt, every call has a timeout before it succeeds.
+        let is_usual = sent.is_some_and(|sent| now - sent < self.slowest_usual_response());
+        if is_usual && outage == Outage::Suspected {
+            return;
         }
-        self.limit_to_probes(call.class);
-    }
+        if let Some(sent) = sent.filter(|_| !is_usual && self.classes[call.class as usize].trials.is_none()) {
+            self.shrink(sent, now);
+        }
 
-    /// Lets only a few calls try. This includes less urgent ones, which would otherwise fill the window and the link.
-    pub(super) fn limit_to_probes(&mut self, class: Class) {
-        for calls in &mut self.classes[class as usize..] {
-            calls.probes.get_or_insert_default();
+        // Only a few calls keep trying. This includes less urgent ones, which would otherwise fill the window and the link.
+        for calls in &mut self.classes[call.class as usize..] {
+            calls.trials.get_or_insert_default();
         }
     }
 
@@ -309,7 +308,7 @@ impl Window {
     pub(super) fn responded(&mut self, call: CallId, is_rejected: bool) {
         self.free_slot(call);
         self.first_sent.remove(&call);
-        self.classes[call.class as usize].probes = None;
+        self.classes[call.class as usize].trials = None;
         self.members(call).is_rejected = is_rejected;
     }
 
@@ -350,8 +349,8 @@ impl Window {
     fn free_slot(&mut self, call: CallId) {
         let calls = &mut self.classes[call.class as usize];
         calls.in_flight.remove(&call);
-        if let Some(probes) = &mut calls.probes {
-            probes.remove(&call);
+        if let Some(trials) = &mut calls.trials {
+            trials.remove(&call);
         }
         self.parked.remove(&call);
     }

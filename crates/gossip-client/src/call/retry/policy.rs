@@ -13,7 +13,7 @@ use crate::reason::Reason;
 /// The first pause between attempts, which doubles up to [`LONGEST_PAUSE`]. It is short because an election takes
 /// only a few hundred milliseconds.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// No caller awaits a background release.
 const LONGEST_RELEASE_PAUSE: Duration = Duration::from_millis(400);
 

@@ -30,29 +30,21 @@ fn hint(leader: &str) -> Error {
 }
 
 fn failed<T>(error: Error) -> Failed<Ready<Result<T, Error>>> {
-    Failed { error, address: "n".into(), late: None }
+    Failed { error, outage: Some(Outage::Suspected), late: None }
 }
 
-/// Runs the retry loop against scripted outcomes from node `n`. Returns the result and each attempt's destination.
-async fn run(policy: Policy<'_>, script: Vec<Result<u32, Error>>) -> (Result<u32, Error>, Vec<Direction>) {
+/// Runs the retry loop against scripted outcomes. Returns the result and whether each attempt was a retry.
+async fn run(policy: Policy<'_>, script: Vec<Result<u32, Error>>) -> (Result<u32, Error>, Vec<bool>) {
     let script = RefCell::new(VecDeque::from(script));
-    let directions = RefCell::new(Vec::new());
+    let retries = RefCell::new(Vec::new());
     let result = with_retries(policy, |attempt| {
-        directions.borrow_mut().push(attempt.direction);
+        retries.borrow_mut().push(attempt.is_retry);
         let outcome = script.borrow_mut().pop_front().expect("more attempts than scripted outcomes");
         ready(outcome.map_err(failed))
     })
     .await;
     assert!(script.borrow().is_empty(), "some scripted outcomes were not used");
-    (result, directions.into_inner())
-}
-
-fn to(leader: &str) -> Direction {
-    Direction::To { leader: leader.into(), from: "n".into() }
-}
-
-fn away() -> Direction {
-    Direction::Away("n".into())
+    (result, retries.into_inner())
 }
 
 const NEVER: u64 = 1 << 30;
@@ -75,12 +67,12 @@ async fn respond(
         outcome
     });
     match tokio::time::timeout(time, &mut response).await {
-        Ok(outcome) => outcome.map_err(|error| Failed { error, address: "n".into(), late: None }),
+        Ok(outcome) => outcome.map_err(|error| Failed { error, outage: Some(Outage::Suspected), late: None }),
         Err(_) => {
             let probe_failure = if delay == Duration::from_millis(NEVER) { time } else { Duration::MAX };
             let silence = Box::pin(async move { sleep(probe_failure).await });
             let late = Some(Late { response, last_commit: last_commit.clone(), silence });
-            Err(Failed { error: refusal(DEADLINE, false), address: "n".into(), late })
+            Err(Failed { error: refusal(DEADLINE, false), outage: Some(Outage::Suspected), late })
         }
     }
 }
@@ -117,7 +109,7 @@ async fn a_slow_commit_gets_its_response_as_soon_as_it_arrives() {
 #[tokio::test(start_paused = true)]
 async fn an_overdue_attempt_does_not_delay_the_failover_or_the_deadline() {
     let (result, tenths, attempts) = run_timed(POLICY, &[(NEVER, Ok(1)), (0, Ok(2))]).await;
-    assert_eq!((result, tenths, &attempts[1].direction), (Ok(2), 10, &away()));
+    assert_eq!((result, tenths, attempts.len()), (Ok(2), 10, 2));
     let (result, tenths, _) = run_timed(POLICY, &[(NEVER, Ok(1))]).await;
     assert_eq!((result, tenths), (Err(refusal(DEADLINE, false)), 50));
     let (result, tenths, attempts) = run_timed(Policy { retries: 0, ..POLICY }, &[(1_200, Ok(1))]).await;
@@ -167,13 +159,13 @@ async fn a_call_that_never_gets_a_slot_fails_definitely_at_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_missing_leader_limits_the_retries_even_after_slow_commits() {
-    assert_eq!(retries_after_slow_commits("NOT_LEADER").await, 4);
-    assert_eq!(retries_after_slow_commits("LEADERSHIP_LOST").await, 4);
-    assert_eq!(retries_after_slow_commits(DEADLINE).await, 80);
+    assert_eq!(retries_after_slow_commits(Some(Outage::Confirmed)).await, 4);
+    assert_eq!(retries_after_slow_commits(Some(Outage::Suspected)).await, 80);
+    assert_eq!(retries_after_slow_commits(None).await, 80);
 }
 
-/// How many of 80 calls may retry after they have failed for this reason.
-async fn retries_after_slow_commits(reason: &str) -> usize {
+/// How many of 80 calls may retry after they have failed in this outage.
+async fn retries_after_slow_commits(outage: Option<Outage>) -> usize {
     let flow = Flow::default();
     let enter = |_| flow.enter(Group::new(Class::Renewal, ""), POLICY.call_timeout);
     let slow = enter(0);
@@ -182,7 +174,7 @@ async fn retries_after_slow_commits(reason: &str) -> usize {
 
     let tickets: Vec<_> = (0..80).map(enter).collect();
     for ticket in &tickets {
-        ticket.failed(&refusal(reason, true));
+        ticket.failed(&refusal(DEADLINE, false), outage);
         ticket.requeue();
     }
     let admitted = tickets.iter().filter_map(|ticket| futures::FutureExt::now_or_never(ticket.admitted()));
@@ -200,9 +192,9 @@ async fn a_permanent_error_is_not_retried() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_hint_is_followed_at_once() {
     let begun = Instant::now();
-    let (result, directions) = run(POLICY, vec![Err(hint("b:1")), Ok(7)]).await;
+    let (result, retries) = run(POLICY, vec![Err(hint("b:1")), Ok(7)]).await;
     assert_eq!(result, Ok(7));
-    assert_eq!(directions, [Direction::Stay, to("b:1")]);
+    assert_eq!(retries, [false, true]);
     assert_eq!(begun.elapsed(), Duration::ZERO);
 }
 
@@ -246,22 +238,6 @@ async fn a_late_rejection_waits_for_a_slow_node_but_not_for_a_silent_one() {
     assert_eq!((result, tenths), (held(false), 37));
     let (result, tenths, _) = run_timed(POLICY, &[(1_750, held(true)), (3_500, held(true))]).await;
     assert_eq!((result, tenths), (held(true), 45));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stopping_node_can_redirect_but_not_to_itself() {
-    let stopping = Error { reason: "STOPPING".into(), ..hint("b:1") };
-    let (result, directions) = run(POLICY, vec![Err(stopping), Err(hint("n")), Ok(1)]).await;
-    assert_eq!(result, Ok(1));
-    assert_eq!(directions, [Direction::Stay, to("b:1"), away()]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_unavailable_node_is_skipped() {
-    let script = vec![Err(refusal(UNREACHABLE, true)), Err(refusal(TRANSPORT, false)), Ok(1)];
-    let (result, directions) = run(POLICY, script).await;
-    assert_eq!(result, Ok(1));
-    assert_eq!(directions, [Direction::Stay, away(), away()]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -69,7 +69,7 @@ fn only_a_busy_client_extends_its_timeouts_and_not_in_an_outage() {
     admit_all(&mut window, now);
     assert_eq!(window.least_timeout(Class::Renewal), ms(3_600));
 
-    window.failed(few[0], now + ms(3_600));
+    window.failed(few[0], now + ms(3_600), Outage::Suspected);
     assert_eq!(window.least_timeout(Class::Renewal), Duration::ZERO);
 }
 
@@ -94,7 +94,7 @@ fn waiters_block_no_other_call_and_leave_streams_for_them() {
 }
 
 #[test]
-fn only_the_probes_retry_until_a_response_arrives() {
+fn only_a_few_calls_retry_until_a_response_arrives() {
     for leases in [10, 10_000] {
         let mut window = Window::default();
         let mut now = Instant::now();
@@ -103,16 +103,16 @@ fn only_the_probes_retry_until_a_response_arrives() {
         for _ in 0..20 {
             now += ms(100);
             for call in sent {
-                window.failed(call, now);
+                window.failed(call, now, Outage::Suspected);
                 window.requeue(call);
             }
             sent = admit_all(&mut window, now);
-            assert_eq!(sent.len(), PROBES);
+            assert_eq!(sent.len(), TRIALS);
         }
         assert_eq!(window.limit, INITIAL_LIMIT / 2);
 
         window.answered(sent[0], now);
-        assert_eq!(PROBES + admit_all(&mut window, now).len(), leases.min(window.limit));
+        assert_eq!(TRIALS + admit_all(&mut window, now).len(), leases.min(window.limit));
     }
 }
 
@@ -122,13 +122,13 @@ fn an_outage_limits_the_retries_of_writes_but_not_their_first_attempts() {
     let now = Instant::now();
     add(&mut window, Class::Write, 10);
     for call in admit_all(&mut window, now) {
-        window.failed(call, now);
+        window.failed(call, now, Outage::Suspected);
         window.requeue(call);
     }
-    assert_eq!(admit_all(&mut window, now).len(), PROBES);
+    assert_eq!(admit_all(&mut window, now).len(), TRIALS);
 
     add(&mut window, Class::Write, 1_000);
-    assert_eq!(PROBES + admit_all(&mut window, now).len(), window.limit);
+    assert_eq!(TRIALS + admit_all(&mut window, now).len(), window.limit);
 }
 
 #[test]
@@ -142,10 +142,10 @@ fn writes_do_not_take_the_places_of_renewals_that_have_timed_out() {
     writes.into_iter().for_each(|write| window.requeue(write));
 
     for renewal in renewals {
-        window.failed(renewal, now);
+        window.failed(renewal, now, Outage::Suspected);
         window.requeue(renewal);
     }
-    assert_eq!(admit_all(&mut window, now).len(), 2 * PROBES);
+    assert_eq!(admit_all(&mut window, now).len(), 2 * TRIALS);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_rejected_tenant_keeps_few_calls_trying_and_delays_no_other() {
     let later = Instant::now() + ms(9);
     let other_tenant = Vec::from_iter((0..100).map(|_| window.add(Group::new(Class::Renewal, "b"), later)));
     let sent = admit_all(&mut window, now);
-    assert!(sent[PROBES..] == other_tenant, "{} calls were sent", sent.len());
+    assert!(sent[TRIALS..] == other_tenant, "{} calls were sent", sent.len());
 
     window.answered(sent[0], now);
     window.remove(sent[0]);
@@ -174,7 +174,7 @@ fn endless_writes_delay_no_renewal_and_leave_room_for_other_calls() {
     add(&mut window, Class::Write, 1_000);
     assert_eq!(admit_all(&mut window, now).len(), INITIAL_LIMIT);
 
-    for (class, room) in [(Class::Request, INITIAL_LIMIT / 2), (Class::Read, PROBES), (Class::Renewal, INITIAL_LIMIT)] {
+    for (class, room) in [(Class::Request, INITIAL_LIMIT / 2), (Class::Read, TRIALS), (Class::Renewal, INITIAL_LIMIT)] {
         let calls = add(&mut window, class, 1_000);
         assert_eq!(admit_all(&mut window, now), calls[..room], "{class:?}");
     }
@@ -218,7 +218,7 @@ fn slow_commits_grow_the_window_despite_their_timeouts() {
 
     add(&mut window, Class::Renewal, 100);
     for call in admit_all(&mut window, now) {
-        window.failed(call, now + ms(1_000));
+        window.failed(call, now + ms(1_000), Outage::Suspected);
         window.requeue(call);
     }
     assert_eq!(admit_all(&mut window, now + ms(1_000)).len(), 100);
@@ -232,11 +232,11 @@ fn cancelled_calls_leave_nothing_behind() {
     let calls = add(&mut window, Class::Waiter, 1_000);
     admit_all(&mut window, now);
     window.park(calls[0]);
-    window.failed(calls[1], now);
+    window.failed(calls[1], now, Outage::Suspected);
     admit_all(&mut window, now);
 
     calls.into_iter().for_each(|call| window.remove(call));
     assert!(window.parked.is_empty() && window.first_sent.is_empty() && window.groups.is_empty());
-    let next = add(&mut window, Class::Waiter, PROBES);
+    let next = add(&mut window, Class::Waiter, TRIALS);
     assert_eq!(admit_all(&mut window, now), next);
 }
