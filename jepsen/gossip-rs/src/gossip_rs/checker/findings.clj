@@ -23,12 +23,23 @@
   (binding [*print-length* 20, *print-level* 5]
     (some-> (dissoc result :valid? :violations) not-empty pr-str)))
 
+(defn- deciding-part
+  "The key and result of the first part that gave a composed or independent checker its verdict."
+  [{:keys [valid? results], :as result}]
+  (let [parts (if (map? results) results result)]
+    (first (filter (fn [[_ part]] (and (map? part) (= valid? (:valid? part ::none))))
+                   parts))))
+
 (defn- detail
-  "What a checker checked, or why it did not pass."
+  "Describes the checks of a checker, or says why it did not pass."
   [{:keys [valid? error cause summary], :as result}]
-  (if error
-    (str "it did not finish: " (first (str/split-lines (str error))))
-    (str (or cause summary (when-not (true? valid?) (own-fields result))))))
+  (let [[k part] (deciding-part result)]
+    (cond
+      error              (str "it did not finish: " (first (str/split-lines (str error))))
+      (or cause summary) (str (or cause summary))
+      (true? valid?)     ""
+      part               (str (if (keyword? k) (name k) k) ": " (detail part))
+      :else              (str (own-fields result)))))
 
 (defn- credited
   "A checker's violations, each with the checker's name."

@@ -92,14 +92,10 @@
 
 (defn- with-evidence
   "A checker's pass says nothing about an operation that never succeeded."
-  [{:keys [valid? failures], :as result} ops]
+  [{:keys [valid?], :as result} ops]
   (let [succeeded (frequencies (map :f (filter history/ok? ops)))
         missing   (remove succeeded (distinct (map :f ops)))]
     (cond
-      ;; The result of `jepsen.independent/checker`.
-      (seq failures)       (assoc result :summary (str "invalid keys: "
-                                                       (str/join " " (take 10 failures))
-                                                       "; see independent/"))
       (not (true? valid?)) result
       (or (empty? ops)
           (seq missing))   (assoc result

@@ -37,6 +37,11 @@
            (rows {:linearizable {:valid? :unknown, :cause "timed out"}
                   :elle         {:valid? :unknown, :error "stack\n  at a frame"}
                   :own          {:valid? false, :summary "3 checks"}})))
+    (testing "a composed checker shows only its part that failed"
+      (let [registers {:valid?  false
+                       :results {"a" {:valid? true}, "b" {:valid? false, :op {:value 7}}}}]
+        (is (= ["own" false "linear: b: {:op {:value 7}}"]
+               (last (rows {:own {:valid? false, :expiry {:valid? true}, :linear registers}}))))))
     (testing "a checker that did not run does not pass"
       (is (= [:unknown :unknown :unknown] (map second (rows {})))))))
 
