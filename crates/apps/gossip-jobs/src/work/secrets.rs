@@ -1,6 +1,7 @@
 //! Hides secrets in text that the cluster stores, such as the last lines of a failed command's stderr.
 
 use std::cmp::Reverse;
+use std::ffi::OsString;
 use std::sync::LazyLock;
 
 /// A variable, field or header has a secret value if a part of its name ends with one of these.
@@ -29,13 +30,16 @@ const MIN_VALUE_BYTES: usize = 4;
 
 const HIDDEN: &str = "***";
 
-/// The lines of the secret variables that commands inherit. One may contain another, so the longest comes first.
+/// The lines of the secret variables and arguments that commands get. One may contain another, so the longest comes first.
 static SECRET_VALUES: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+    let arguments: Vec<String> = std::env::args_os().map(text).collect();
+
     let mut values = Vec::new();
-    for (name, value) in std::env::vars_os() {
-        let name = name.to_string_lossy();
+    for (name, value) in variables.chain(named_arguments(&arguments)) {
         if is_secret_name(&name) && !DIRECTORIES.contains(&&*name) {
-            values.extend(value.to_string_lossy().lines().map(|line| line.trim().to_owned()));
+            values.extend(value.lines().map(|line| line.trim().to_owned()));
         }
     }
     values.retain(|value| value.len() >= MIN_VALUE_BYTES);
@@ -43,7 +47,16 @@ static SECRET_VALUES: LazyLock<Vec<String>> = LazyLock::new(|| {
     values
 });
 
-/// Hides the values of secret variables, all of a URL but its host, and what follows a secret name or an option.
+/// The names and values of the arguments that have the form `name=value` or `--name value`.
+fn named_arguments(arguments: &[String]) -> impl Iterator<Item = (String, String)> {
+    arguments.iter().enumerate().filter_map(|(index, argument)| {
+        let next = arguments.get(index + 1).filter(|next| argument.starts_with("--") && !next.starts_with("--"));
+        let (name, value) = argument.split_once('=').or(next.map(|next| (&argument[..], &next[..])))?;
+        name.chars().all(is_in_name).then(|| (name.to_owned(), value.to_owned()))
+    })
+}
+
+/// Hides the values of secret variables and arguments, all of a URL but its host, and what follows a secret name or an option.
 pub(super) fn hide(line: &str) -> String {
     let line = SECRET_VALUES.iter().fold(line.to_owned(), |line, value| line.replace(value, HIDDEN));
     let line: String = line.split_inclusive(char::is_whitespace).map(with_host_only).collect();

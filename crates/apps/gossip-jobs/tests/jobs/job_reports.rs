@@ -153,12 +153,16 @@ async fn a_different_command_can_continue_a_job_of_version_0_7_but_not_succeed_w
 #[test]
 fn the_cluster_stores_no_argument_and_no_secret_from_stderr() {
     let fixture = Fixture::with_job("--ids 0..1");
-    let mut worker = fixture.worker("--no-retry 1", r#"echo "$DB_PASSWORD was refused in $PWD for $*" >&2; exit 1"#);
-    worker.args(["-pZq7w", "{}"]).env("DB_PASSWORD", "Zq7w-2").env("PWD", fixture.folder.path());
+    let mut worker =
+        fixture.worker("--no-retry 1", r#"echo "$DB_PASSWORD was refused in $PWD, $3 for $*" >&2; exit 1"#);
+    worker
+        .args(["-pZq7w", "--password", "Zq7w-3", "{}"])
+        .env("DB_PASSWORD", "Zq7w-2")
+        .env("PWD", fixture.folder.path());
     assert!(expect_exit(5, worker.output()).1.contains("Zq7w-2 was refused"));
 
     assert_eq!(fixture.node.json("run progress r")["command"], json!("sh"));
-    let line = format!("*** was refused in {} for -p***", fixture.folder.path().display());
+    let line = format!("*** was refused in {}, *** for -p***", fixture.folder.path().display());
     assert_eq!(fixture.node.json("run failed r")["failed"][0]["stderr"], json!([line]));
     let shards = fixture.node.json("shard list r").to_string();
     assert!(!shards.contains("Zq7w") && !shards.contains("5a713777"), "{shards}");
