@@ -26,9 +26,10 @@
 (defn- deciding-part
   "The key and result of the first part that gave a composed or independent checker its verdict."
   [{:keys [valid? results], :as result}]
-  (let [parts (if (map? results) results result)]
-    (first (filter (fn [[_ part]] (and (map? part) (= valid? (:valid? part ::none))))
-                   parts))))
+  (let [parts        (if (map? results) results result)
+        ;; A lookup would throw in a sorted map whose keys are strings.
+        has-verdict? #(and (map? %) (some #{[:valid? valid?]} %))]
+    (first (filter (comp has-verdict? val) parts))))
 
 (defn- detail
   "Describes the checks of a checker, or says why it did not pass."

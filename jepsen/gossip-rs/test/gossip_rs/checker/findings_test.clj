@@ -39,9 +39,9 @@
                   :own          {:valid? false, :summary "3 checks"}})))
     (testing "a composed checker shows only its part that failed"
       (let [registers {:valid?  false
-                       :results {"a" {:valid? true}, "b" {:valid? false, :op {:value 7}}}}]
-        (is (= ["own" false "linear: b: {:op {:value 7}}"]
-               (last (rows {:own {:valid? false, :expiry {:valid? true}, :linear registers}}))))))
+                       :results {"a" {:valid? true}, "b" {:valid? false, :op {:value 7}}}}
+            composed  {:valid? false, :counts (sorted-map "a" 1), :linear registers}]
+        (is (= ["own" false "linear: b: {:op {:value 7}}"] (last (rows {:own composed}))))))
     (testing "a checker that did not run does not pass"
       (is (= [:unknown :unknown :unknown] (map second (rows {})))))))
 
