@@ -24,7 +24,7 @@
     (cut! record test [[from to]] :drop))
 
   (heal! [_ test]
-    (let [packets (partition/mend-links! test)]
+    (let [packets (partition/restore-links! test)]
       (swap! record update :packets + packets)))
 
   (slow! [this test]

@@ -3,7 +3,7 @@
 
   A step's :cut is the shape of the partition, and :how is :drop, [:tear bytes],
   [:delay ms] or [:throttle bytes-per-second]. A delay needs netem. Where the
-  kernel lacks it, packet loss replaces them, and the report says so."
+  kernel lacks it, packet loss replaces the delay, and the report says so."
   (:require
    [clojure.string :as str]
    [gossip-rs.client.connection :as connection]
@@ -146,7 +146,7 @@
         {:note (str "20 % packet loss replaced the " (name kind) " of links, which tc refused")})
       (add-filters! test partition-chain cut kind))))
 
-(defn mend-links!
+(defn restore-links!
   "Repairs all links. Returns how many packets their faults had hit."
   [test]
   (reduce + (vals (c/on-nodes test clear-node!))))
@@ -159,7 +159,7 @@
 
 (defn- stop!
   [test _]
-  (when (zero? (mend-links! test))
+  (when (zero? (restore-links! test))
     (step/no-effect! "no rule matched a packet")))
 
 (defn package
