@@ -16,8 +16,8 @@ pub(crate) enum Timer {
     Probe,
     /// The longest pause between two new connections to an address. Handshakes must not add to an overload.
     Reconnect,
-    /// The delay before the client asks for the members. A short-lived client thus sends nothing, and after a fail-over
-    /// the calls go first.
+    /// The delay before the client asks for the members. A short-lived client thus sends nothing, and after a
+    /// fail-over the calls go first.
     FirstMembers,
     /// The limit to which that delay doubles while no node lists the members.
     LastMembers,

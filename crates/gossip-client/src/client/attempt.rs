@@ -212,7 +212,8 @@ impl Client {
         Err(Error { definite: error.definite, ..served_elsewhere() })
     }
 
-    /// The error of an attempt that another cluster has rejected. It is transient until the client's own cluster is gone.
+    /// The error of an attempt that another cluster has rejected. It is transient until the client's own
+    /// cluster is gone.
     fn rejected_by_other_cluster(&self, address: &str, error: Error) -> Error {
         let message = format!("{address}: {}", error.message);
         if self.pinned.is_some() {

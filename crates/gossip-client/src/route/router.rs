@@ -22,7 +22,8 @@ pub(crate) use self::messages::{Action, Outage, Outcome, Probed, Route};
 use self::record::{Record, State};
 use crate::timer::Timer;
 
-/// Redirects add addresses, and only a list of members removes them. Beyond this number, a new one replaces an old one.
+/// Redirects add addresses, and only a list of members removes them. Beyond this number, a new one replaces
+/// an old one.
 const MOST_LEARNED: usize = 64;
 
 #[derive(Debug)]
@@ -88,7 +89,8 @@ impl Router {
             self.members_request.restart_soon(now);
         }
 
-        // A forwarded call does not reveal a new leader. So a first attempt is forwarded only if it would just be redirected.
+        // A forwarded call does not reveal a new leader. So a first attempt is forwarded only if it would
+        // just be redirected.
         let is_named = self.leader.as_ref().is_some_and(|leader| leader.named.is_some());
         let forward = !is_direct && is_named && (is_retry || self.would_redirect(now));
         Route { address: self.current.clone(), forward }
@@ -244,7 +246,8 @@ impl Router {
 impl Router {
     /// Updates the current address, and returns whether it is the leader's.
     fn choose_address(&mut self, now: Instant) -> bool {
-        // The calls leave an endpoint for the leader's own address only when they fail there, because it may lead to the leader.
+        // The calls leave an endpoint for the leader's own address only when they fail there, because it may
+        // lead to the leader.
         let may_leave_endpoint = self.outage.is_some() && !self.awaits_identification(now);
         let leader = self.leader_record().filter(|record| match record.state {
             State::Unknown => record.is_endpoint || record.address == self.current || may_leave_endpoint,
@@ -316,7 +319,8 @@ impl Router {
         let mut expected_until = earlier.and_then(|leader| leader.expected_until);
         let is_repeated = earlier.is_some() && self.redirect_to_down_leader().is_some();
 
-        // The client's own link may have failed, so the first redirect to a leader that is down causes a probe at once.
+        // The client's own link may have failed, so the first redirect to a leader that is down causes a
+        // probe at once.
         if self.is_down(&address) && !is_repeated {
             let was_reachable = self.record_for(&address).is_some_and(|record| record.has_responded);
             let is_down_with_others = self.records.iter().filter(|record| record.is_down()).count() > 1;
@@ -473,7 +477,8 @@ impl Router {
         let has_several_endpoints = self.records.iter().filter(|record| record.is_endpoint).count() > 1;
         let Some(record) = self.record_mut(address) else { return };
 
-        // After a fail-over, a first handshake may be queued behind thousands of others, and a second would lengthen that queue.
+        // After a fail-over, a first handshake may be queued behind thousands of others, and a second would
+        // lengthen that queue.
         let may_be_queued = record.is_endpoint && !record.has_responded && has_several_endpoints;
         if !may_be_queued && record.start_reconnect(now, first) {
             self.actions.push_back(Action::Reconnect(address.into()));

@@ -1,4 +1,5 @@
-//! Connects the router to the network. It holds the connections, and runs the one task that performs the router's actions.
+//! Connects the router to the network. It holds the connections, and runs the one task that performs the
+//! router's actions.
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,9 @@
 //! Keeps a client in the first cluster that answers it.
 //!
 //! Each request names that cluster, and a node of another one rejects it. Such an address counts as unreachable. Only
-//! when an endpoint leads to another cluster, and no node of the client's own responds for five seconds, does the client
-//! give up on its cluster. It then moves to the other one if that was restored from the same data, and fails otherwise.
+//! when an endpoint leads to another cluster, and no node of the client's own responds for five seconds, does
+//! the client give up on its cluster. It then moves to the other one if that was restored from the same data,
+//! and fails otherwise.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -30,7 +30,8 @@ const MIN_VALUE_BYTES: usize = 4;
 
 const HIDDEN: &str = "***";
 
-/// The lines of the secret variables and arguments that commands get. One may contain another, so the longest comes first.
+/// The lines of the secret variables and arguments that commands get. One may contain another, so the longest
+/// comes first.
 static SECRET_VALUES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
@@ -56,7 +57,8 @@ fn named_arguments(arguments: &[String]) -> impl Iterator<Item = (String, String
     })
 }
 
-/// Hides the values of secret variables and arguments, all of a URL but its host, and what follows a secret name or an option.
+/// Hides the values of secret variables and arguments, all of a URL but its host, and what follows a secret
+/// name or an option.
 pub(super) fn hide(line: &str) -> String {
     let line = SECRET_VALUES.iter().fold(line.to_owned(), |line, value| line.replace(value, HIDDEN));
     let line: String = line.split_inclusive(char::is_whitespace).map(with_host_only).collect();

@@ -298,7 +298,8 @@ impl Window {
             self.shrink(sent, now);
         }
 
-        // Only a few calls keep trying. This includes less urgent ones, which would otherwise fill the window and the link.
+        // Only a few calls keep trying. This includes less urgent ones, which would otherwise fill the window
+        // and the link.
         for calls in &mut self.classes[call.class as usize..] {
             calls.trials.get_or_insert_default();
         }
