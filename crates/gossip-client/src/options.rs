@@ -12,6 +12,9 @@ pub const DRIFT_MARGIN: f64 = 0.1;
 /// A suitable value for [`Client::with_stall_limit`](crate::Client::with_stall_limit): five minutes.
 pub const STALL_LIMIT: Duration = Duration::from_secs(5 * 60);
 
+/// A longer time has the same effect, but would overflow clocks and gRPC's timeouts.
+pub(crate) const LONGEST_TIME: Duration = Duration::from_hours(100 * 365 * 24);
+
 /// A client's settings. The defaults suit a worker.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -57,5 +60,14 @@ impl Options {
     #[must_use]
     pub fn clock(self, clock: impl Clock + 'static) -> Self {
         Options { clock: Arc::new(clock), ..self }
+    }
+
+    /// The same options, with times that clocks and sockets accept.
+    pub(crate) fn limited(self) -> Self {
+        let deadline = self.deadline.min(LONGEST_TIME);
+        let attempt = self.attempt.min(LONGEST_TIME);
+        // A connection must fail before its attempt does. Only then is it certain that nothing was sent.
+        let connect = self.connect.min(attempt.mul_f64(0.75));
+        Options { deadline, attempt, connect, ..self }
     }
 }

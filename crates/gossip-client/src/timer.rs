@@ -12,7 +12,7 @@ pub(crate) enum Timer {
     Grace,
     /// How long a redirect stays current, and the longest pause between two probes of an address.
     Recheck,
-    /// The timeout of a probe.
+    /// The shortest timeout of a probe.
     Probe,
     /// The longest pause between two new connections to an address. Handshakes must not add to an overload.
     Reconnect,

@@ -17,8 +17,9 @@ use crate::call::overdue::Late;
 use crate::call::retry::{Attempt, Failed, Kind, Policy, with_retries};
 use crate::call::rpc::Pipelined;
 use crate::error::{DEADLINE, Error, UNREACHABLE};
+use crate::options::LONGEST_TIME;
 use crate::reason::Reason;
-use crate::route::router::{Outage, Outcome, Route, Router};
+use crate::route::router::{Outage, Outcome, Router};
 use crate::transport::address::bare;
 use crate::transport::connection::Connection;
 use crate::transport::token::Token;
@@ -60,7 +61,7 @@ impl Client {
             kind,
             call_timeout: self.options.deadline,
             attempt_timeout: self.options.attempt,
-            wait,
+            wait: wait.min(LONGEST_TIME),
             retries: self.options.retries,
             needs_level: piped.as_ref().is_some_and(|piped| piped.rpc.required_level().is_some()),
             extra: &self.extra_retries,
@@ -244,12 +245,10 @@ impl Client {
     /// The connection for the next attempt, and whether its node should forward the request to the leader.
     fn route(&self, is_retry: bool) -> Result<(Arc<Connection>, bool), Error> {
         let routing = &self.shared.routing;
-        if let Some(pinned) = &self.pinned {
-            return Ok((routing.connection(pinned)?, false));
+        match &self.pinned {
+            Some(pinned) => Ok((routing.connection(pinned)?, false)),
+            None => routing.route(&self.headers, is_retry),
         }
-        routing.start_task(&self.headers);
-        let Route { address, forward } = routing.with_router(|router, now| router.route(now, is_retry));
-        Ok((routing.connection(&address)?, forward))
     }
 
     /// Tells the router how an attempt has ended. `dequeued` is the latest time at which the node began to work on it.

@@ -13,9 +13,6 @@ use crate::values::convert::millis;
 use crate::values::opid::OpId;
 use crate::values::types::Grant;
 
-/// A longer wait would overflow a deadline.
-pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(u32::MAX as u64);
-
 /// The call that grants the lease.
 #[derive(Debug)]
 pub(crate) enum Source {
@@ -73,7 +70,6 @@ impl Request {
     }
 
     pub(super) async fn send(&self, client: &Client, op: OpId, wait: Duration) -> Result<Grant, Error> {
-        let wait = wait.min(LONGEST_WAIT);
         match &self.source {
             Source::Acquire { shard, worker } => client.acquire(op, &self.run, shard, worker, self.first, wait).await,
             Source::Claim { worker } => client.claim(op, &self.run, worker, self.first, wait).await,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::future::{Either, select};
 use gossip_proto::identity::ClusterIdentity;
@@ -24,19 +25,24 @@ fn service(connection: &Connection) -> ClusterServiceClient<Channel> {
 }
 
 /// Asks for a node's status. The request carries its timeout, so that a node that hangs can drop it.
-pub(crate) async fn probe(connection: &Connection, headers: &Headers) -> Probed {
+pub(crate) async fn probe(connection: &Connection, headers: &Headers, limit: Duration) -> Probed {
     let mut request = headers.request(v1::StatusRequest {});
-    request.set_timeout(Timer::Probe.duration());
-    status(connection, headers, request).await.0
+    request.set_timeout(limit);
+    status(connection, headers, request, limit).await.0
 }
 
 /// Like [`probe`], and also returns whether a ready node of the client's cluster has responded.
-pub(crate) async fn readiness(connection: &Connection, headers: &Headers) -> (Probed, bool) {
-    status(connection, headers, headers.request(v1::StatusRequest {})).await
+pub(crate) async fn readiness(connection: &Connection, headers: &Headers, limit: Duration) -> (Probed, bool) {
+    status(connection, headers, headers.request(v1::StatusRequest {}), limit).await
 }
 
-async fn status(connection: &Connection, headers: &Headers, request: Request<v1::StatusRequest>) -> (Probed, bool) {
-    let response = match timeout(Timer::Probe.duration(), service(connection).status(request)).await {
+async fn status(
+    connection: &Connection,
+    headers: &Headers,
+    request: Request<v1::StatusRequest>,
+    limit: Duration,
+) -> (Probed, bool) {
+    let response = match timeout(limit, service(connection).status(request)).await {
         Ok(Ok(response)) => response,
         Ok(Err(status)) => return (outcome_of_error(&status), false),
         Err(_) => return (Probed::NoResponse, false),

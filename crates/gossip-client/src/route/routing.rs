@@ -19,8 +19,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::background;
 use crate::error::Error;
+use crate::options::Options;
 use crate::route::requests;
-use crate::route::router::{Action, Probed, Router};
+use crate::route::router::{Action, Probed, Route, Router};
 use crate::timer::Timer;
 use crate::transport::address::{endpoint, parse_endpoints};
 use crate::transport::connection::Connection;
@@ -34,6 +35,7 @@ const MOST_CONNECTIONS: usize = 64;
 pub(crate) struct Routing {
     endpoints: Vec<String>,
     connect_timeout: Duration,
+    attempt_timeout: Duration,
     dialer: Dialer,
     /// The runtime of the connections and the task, once the client has requested a guard.
     background: OnceLock<Handle>,
@@ -49,22 +51,53 @@ struct State {
     task: Option<AbortHandle>,
 }
 
+impl State {
+    /// The request for the members ends with the task, so the next task must repeat it.
+    fn stop_task(&mut self) {
+        if let Some(task) = self.task.take() {
+            task.abort();
+            self.router.members_failed(Instant::now());
+        }
+    }
+}
+
 impl Routing {
     /// Checks the endpoints, but does not connect.
-    pub(crate) fn new(endpoints: &[String], connect_timeout: Duration, dialer: Dialer) -> Result<Routing, Error> {
+    pub(crate) fn new(endpoints: &[String], options: &Options, dialer: Dialer) -> Result<Routing, Error> {
         let endpoints = parse_endpoints(endpoints)?;
         let router = Router::new(Instant::now(), &endpoints);
-        let state = Mutex::new(State { router, connections: HashMap::new(), task: None });
-        Ok(Routing { endpoints, connect_timeout, dialer, background: OnceLock::new(), changed: Arc::default(), state })
+        Ok(Routing {
+            endpoints,
+            connect_timeout: options.connect,
+            attempt_timeout: options.attempt,
+            dialer,
+            background: OnceLock::new(),
+            changed: Arc::default(),
+            state: Mutex::new(State { router, connections: HashMap::new(), task: None }),
+        })
     }
 
     pub(crate) fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
+    /// The connection for an attempt that starts now, and whether its node should forward the request to the leader.
+    /// The first attempt starts the task, whose requests then carry these headers.
+    pub(crate) fn route(self: &Arc<Self>, headers: &Headers, is_retry: bool) -> Result<(Arc<Connection>, bool), Error> {
+        let state = &mut *self.lock();
+        if state.task.as_ref().is_none_or(AbortHandle::is_finished) {
+            self.start_task(state, headers);
+        }
+        let Route { address, forward } = self.step(&mut state.router, |router, now| router.route(now, is_retry));
+        Ok((self.connection_in(state, &address)?, forward))
+    }
+
     /// Reads or changes the router.
     pub(crate) fn with_router<T>(&self, step: impl FnOnce(&mut Router, Instant) -> T) -> T {
-        let router = &mut self.lock().router;
+        self.step(&mut self.lock().router, step)
+    }
+
+    fn step<T>(&self, router: &mut Router, step: impl FnOnce(&mut Router, Instant) -> T) -> T {
         let deadline = router.deadline();
         let result = step(router, Instant::now());
         if router.has_actions() || router.deadline() != deadline {
@@ -73,20 +106,12 @@ impl Routing {
         result
     }
 
-    /// Starts the task, unless it runs. Its requests carry these headers.
-    pub(crate) fn start_task(self: &Arc<Self>, headers: &Headers) {
-        let mut state = self.lock();
-        if state.task.as_ref().is_some_and(|task| !task.is_finished()) {
-            return;
-        }
-        let task = Task { routing: Arc::downgrade(self), headers: headers.clone() };
+    fn start_task(self: &Arc<Self>, state: &mut State, headers: &Headers) {
+        state.stop_task();
+        let task =
+            Task { routing: Arc::downgrade(self), headers: headers.clone(), attempt_timeout: self.attempt_timeout };
         let _entered = self.background.get().map(Handle::enter);
-        let earlier = state.task.replace(tokio::spawn(task.run(Arc::clone(&self.changed))).abort_handle());
-
-        // The request for the members has ended with the earlier task.
-        if earlier.is_some() {
-            state.router.members_failed(Instant::now());
-        }
+        state.task = Some(tokio::spawn(task.run(Arc::clone(&self.changed))).abort_handle());
     }
 
     /// From now on, runs the connections and the task on the background thread, if there is one. Returns its runtime.
@@ -96,10 +121,7 @@ impl Routing {
         if !self.is_in_background() {
             self.background.set(background::runtime()?).ok()?;
             state.connections.clear();
-            if let Some(task) = state.task.take() {
-                task.abort();
-                state.router.members_failed(Instant::now());
-            }
+            state.stop_task();
         }
         self.background.get()
     }
@@ -110,7 +132,11 @@ impl Routing {
 
     /// The connection to this address. It connects on first use and reconnects automatically.
     pub(crate) fn connection(&self, address: &str) -> Result<Arc<Connection>, Error> {
-        let connections = &mut self.lock().connections;
+        self.connection_in(&mut self.lock(), address)
+    }
+
+    fn connection_in(&self, state: &mut State, address: &str) -> Result<Arc<Connection>, Error> {
+        let connections = &mut state.connections;
         if let Some(connection) = connections.get(address) {
             return Ok(Arc::clone(connection));
         }
@@ -139,7 +165,7 @@ impl Routing {
 
 impl Drop for Routing {
     fn drop(&mut self) {
-        self.lock().task.iter().for_each(AbortHandle::abort);
+        self.lock().stop_task();
     }
 }
 
@@ -147,6 +173,7 @@ impl Drop for Routing {
 struct Task {
     routing: Weak<Routing>,
     headers: Headers,
+    attempt_timeout: Duration,
 }
 
 impl Task {
@@ -182,13 +209,18 @@ impl Task {
         Some(self.routing.upgrade()?.with_router(step))
     }
 
+    /// A client on a slow link allows its attempts more time, and its own requests need as much.
+    fn timeout(&self, timer: Timer) -> Duration {
+        timer.duration().max(self.attempt_timeout)
+    }
+
     fn connection(&self, address: &str) -> Option<Arc<Connection>> {
         self.routing.upgrade()?.connection(address).ok()
     }
 
     async fn probe(&self, address: String) -> Option<()> {
         let connection = self.connection(&address)?;
-        let outcome = requests::probe(&connection, &self.headers).await;
+        let outcome = requests::probe(&connection, &self.headers, self.timeout(Timer::Probe)).await;
         // The address may be a load balancer, or a name that now leads elsewhere.
         if matches!(outcome, Probed::OtherCluster(_)) {
             self.routing.upgrade()?.close(&address);
@@ -200,7 +232,7 @@ impl Task {
     async fn reconnect(&self, address: String) -> Option<()> {
         let old = self.routing.upgrade()?.lock().connections.get(&address).cloned()?;
         let new = self.routing.upgrade()?.open(&address).ok()?.replacing(&old);
-        let was_dead = timeout(Timer::Gone.duration(), requests::compare(&old, &new)).await.ok()??;
+        let was_dead = timeout(self.timeout(Timer::Gone), requests::compare(&old, &new)).await.ok()??;
 
         let routing = self.routing.upgrade()?;
         *routing.lock().connections.get_mut(&address).filter(|current| Arc::ptr_eq(current, &old))? = Arc::new(new);
@@ -211,7 +243,7 @@ impl Task {
     async fn follow_members(&self, addresses: Vec<String>) -> Option<()> {
         for address in addresses {
             let Some(connection) = self.connection(&address) else { continue };
-            let (outcome, is_ready) = requests::readiness(&connection, &self.headers).await;
+            let (outcome, is_ready) = requests::readiness(&connection, &self.headers, self.timeout(Timer::Probe)).await;
             self.with_router(|router, now| router.probed(now, &address, outcome))?;
 
             // A node that is not ready may have been removed long ago.

@@ -8,7 +8,8 @@ use crate::api::shards::shard_page;
 use crate::call::retry::Kind;
 use crate::client::Client;
 use crate::error::Error;
-use crate::guard::{LONGEST_WAIT, LeaseGuard, LeaseOptions, NoGuard, Request, Source};
+use crate::guard::{LeaseGuard, LeaseOptions, NoGuard, Request, Source};
+use crate::options::LONGEST_TIME;
 use crate::values::convert;
 use crate::values::types::{Consistency, Page, Read, ShardInfo};
 
@@ -107,7 +108,7 @@ impl Client {
         first: Duration,
         options: LeaseOptions,
     ) -> Result<LeaseGuard, Error> {
-        let total_wait = options.wait.min(LONGEST_WAIT);
+        let total_wait = options.wait.min(LONGEST_TIME);
         let end = Instant::now() + total_wait;
         let mut was_granted = false;
         loop {

@@ -32,6 +32,16 @@ async fn a_hint_is_followed_and_the_leader_remembered() {
 }
 
 #[tokio::test]
+async fn the_longest_times_are_accepted() {
+    let node = Node::start(vec![Reply::Lose]).await;
+    let options =
+        Options { deadline: Duration::MAX, attempt: Duration::MAX, connect: Duration::MAX, ..Options::default() };
+    let client = Client::lazy(vec![node.address.clone()], options).unwrap();
+    client.acquire(client.op_id(), "r", "s", "w", LEASE, Duration::MAX).await.unwrap();
+    assert_eq!(node.methods(), ["acquire", "acquire"]);
+}
+
+#[tokio::test]
 async fn a_lost_response_is_retried_with_the_same_op_id() {
     let node = Node::start(vec![Reply::Lose, refuse("LEADERSHIP_LOST"), Reply::Good]).await;
     let client = client(&[&node.address]);

@@ -8,8 +8,18 @@ use tonic::transport::server::TcpIncoming;
 use super::*;
 use crate::route::router::Outcome;
 
-/// Starts a server behind a firewall. The connections that are open at a `reset` stay silent afterwards.
-async fn server_behind_firewall(reset: Arc<Notify>) -> String {
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+fn started_routing(endpoints: &[String]) -> Arc<Routing> {
+    let options = Options { connect: TIMEOUT, attempt: TIMEOUT, ..Options::default() };
+    let routing = Arc::new(Routing::new(endpoints, &options, Dialer::default()).unwrap());
+    routing.route(&Headers { token: None, cluster: Default::default() }, false).unwrap();
+    routing
+}
+
+/// Starts a server behind a firewall, which delays each new connection. The connections that are open at a `reset`
+/// stay silent afterwards.
+async fn server_behind_firewall(delay: Duration, reset: Arc<Notify>) -> String {
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server_address = server.local_addr().unwrap();
     tokio::spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(TcpIncoming::from(server)));
@@ -21,6 +31,7 @@ async fn server_behind_firewall(reset: Arc<Notify>) -> String {
             let mut inside = TcpStream::connect(server_address).await.unwrap();
             let reset = Arc::clone(&reset);
             tokio::spawn(async move {
+                sleep(delay).await;
                 tokio::select! {
                     biased;
                     () = reset.notified() => std::future::pending().await,
@@ -35,11 +46,9 @@ async fn server_behind_firewall(reset: Arc<Notify>) -> String {
 #[tokio::test]
 async fn one_dead_connection_makes_the_task_replace_the_others() {
     let reset = Arc::new(Notify::new());
-    let first = server_behind_firewall(Arc::clone(&reset)).await;
-    let second = server_behind_firewall(Arc::clone(&reset)).await;
-    let routing = Routing::new(&[first.clone(), second.clone()], Duration::from_secs(20), Dialer::default()).unwrap();
-    let routing = Arc::new(routing);
-    routing.start_task(&Headers { token: None, cluster: Default::default() });
+    let first = server_behind_firewall(Duration::ZERO, Arc::clone(&reset)).await;
+    let second = server_behind_firewall(Duration::ZERO, Arc::clone(&reset)).await;
+    let routing = started_routing(&[first.clone(), second.clone()]);
     for address in [&first, &second] {
         assert!(routing.connection(address).unwrap().ping().await);
         routing.with_router(|router, now| router.observe(now, address, now, Outcome::Served));
@@ -54,7 +63,24 @@ async fn one_dead_connection_makes_the_task_replace_the_others() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(Duration::from_secs(20), replaced).await.expect("the idle connection is replaced");
+    timeout(TIMEOUT, replaced).await.expect("the idle connection is replaced");
     assert!(routing.connection(&first).unwrap().ping().await);
     assert!(routing.connection(&second).unwrap().ping().await);
+}
+
+#[tokio::test]
+async fn a_probe_may_take_as_long_as_an_attempt() {
+    let delay = Timer::Probe.duration() + Timer::Grace.duration();
+    let distant = server_behind_firewall(delay, Arc::default()).await;
+    let routing = started_routing(std::slice::from_ref(&distant));
+    let task = Task {
+        routing: Arc::downgrade(&routing),
+        headers: Headers { token: None, cluster: Default::default() },
+        attempt_timeout: routing.attempt_timeout,
+    };
+    routing.with_router(|router, now| router.observe(now, &distant, now, Outcome::Unreachable));
+    assert!(routing.with_router(|router, _| router.is_down(&distant)));
+
+    task.probe(distant.clone()).await;
+    assert!(!routing.with_router(|router, _| router.is_down(&distant)));
 }
