@@ -22,12 +22,24 @@ def describe(function: FunctionType) -> str:
     Without a source file, as in a notebook or with `python -c`, the values count.
     """
     code = function.__code__
-    variables = function.__globals__
+    if function.__globals__.get("__file__") != code.co_filename or not os.path.isfile(code.co_filename):
+        return _describe_globals(function)
     names = set(_global_names(code))
-    if variables.get("__file__") != code.co_filename or not os.path.isfile(code.co_filename):
-        constants = (names & variables.keys()) - set(_computed_names(variables))
-        return describe_values([variables[name] for name in sorted(constants)])
     return "\n".join(_definitions(code.co_filename, names, set(names_in(code)), importers=()))
+
+
+def describe_in_notebook(function: FunctionType) -> str:
+    """The result of `describe` if the main script had no source file."""
+    is_in_script = function.__globals__.get("__name__") == "__main__"
+    return _describe_globals(function) if is_in_script else describe(function)
+
+
+def _describe_globals(function: FunctionType) -> str:
+    """The global numbers and strings that the function reads."""
+    variables = function.__globals__
+    names = variables.keys() & _global_names(function.__code__)
+    constants = names - set(_computed_names(variables))
+    return describe_values([variables[name] for name in sorted(constants)])
 
 
 def describe_values(values: list[Any]) -> str:

@@ -3,8 +3,9 @@
 import functools
 import re
 import zlib
+from collections.abc import Callable
 from types import CodeType, FunctionType, MethodType
-from typing import Any
+from typing import Any, NamedTuple
 lazy import ast
 lazy import inspect
 lazy import tokenize
@@ -16,16 +17,35 @@ from ._objects import bound_to, is_a, used_by
 _HASH = re.compile(r"\b[0-9a-f]{8}\b")
 
 
-def labels(function: Any, setup: Any, version: str | None) -> list[str]:
-    """The values for `--label`. The first is stored, and the items that any of them has finished are accepted."""
+class Identity(NamedTuple):
+    # The values for `--label`. The first is stored, and the items that any of them has finished are accepted.
+    labels: list[str]
+    # The value for `--label-note`. A worker whose own label it is accepts the items too.
+    note: str
+
+
+def identify(function: Any, setup: Any, version: str | None) -> Identity:
     name = re.sub(r"\W", "", getattr(function, "__name__", type(function).__name__))[:40]
     if version is not None:
-        return [f"{name}-{_checksum([version])}", *_HASH.findall(version)]
+        return Identity([f"{name}-{_checksum([version])}", *_HASH.findall(version)], f"version/{version}")
+
     found = [*parts(function), *parts(setup)]
     code = [_describe(part) for part in found]
-    constants = [_constants.describe(part) for part in found if type(part) is FunctionType]
+    functions = [part for part in found if type(part) is FunctionType]
+
+    def label(describe: Callable[[FunctionType], str]) -> str:
+        return f"{name}-{_checksum([*code, 'constants', *map(describe, functions)])}"
+
+    # A script and a notebook compare only what the notebook knows.
+    in_notebook = label(_constants.describe_in_notebook)
     # Versions up to 0.7 have stored the checksum of the code alone.
-    return [f"{name}-{_checksum([*code, 'constants', *constants])}", f"{name}-{_checksum(code)}"]
+    released = f"{name}-{_checksum(code)}"
+    return Identity([label(_constants.describe), in_notebook, released], in_notebook)
+
+
+def accepts(labels: list[str], finisher: dict[str, str]) -> bool:
+    """Whether `gossipctl work` with these labels counts the finisher's items as its own."""
+    return finisher["command"] in labels or finisher["hash"] in labels or finisher["label_note"] == labels[0]
 
 
 def is_unknown(command: str) -> bool:

@@ -246,11 +246,10 @@ class Worker[Function: Callable[..., Any]]:
         handler = Handler(
             self.function, self._setup, job._defined("kind"), self._is_batch, stores_results, self._reseed
         )
-        labels = _identity.labels(self.function, self._setup, self._version)
+        labels, note = _identity.identify(self.function, self._setup, self._version)
         labels += [other["hash"] for other in self._finishers() if _identity.is_unknown(other["command"])]
         arguments = ["work", job.name, "--persistent", *[f"--label={label}" for label in labels], *self._flags]
-        if self._version is not None:
-            arguments.append(f"--label-note=version/{self._version}")
+        arguments.append(f"--label-note={note}")
         if stores_results:
             arguments.append("--shared-results")
 
@@ -262,13 +261,13 @@ class Worker[Function: Callable[..., Any]]:
             raise self._failure(code)
 
     def _finishers(self) -> list[dict[str, str]]:
-        """The `command` or label, and the `hash`, of each worker that has finished items."""
+        """The `command` or label, the `hash` and the `label_note` of each worker that has finished items."""
         finishers: list[dict[str, str]] = self.job._call(["run", "progress", "--", self.job.name])["finished_by"]
         return finishers
 
     def _check_finishers(self, labels: list[str]) -> None:
         finishers = self._finishers()
-        others = [other["command"] for other in finishers if {other["command"], other["hash"]}.isdisjoint(labels)]
+        others = [other["command"] for other in finishers if not _identity.accepts(labels, other)]
         if others:
             hashes = " ".join(finisher["hash"] for finisher in finishers)
             raise Error(

@@ -35,9 +35,9 @@ expected = [analyze(item) for item in range(60)]
 job = gossip_rs.Job.create("analyze", range(60), results="out")
 """
 
-# `python -c` begins the job, and a script or a notebook continues it. That needs a version.
+# `python -c` begins the job, and a script or a notebook continues it.
 WORK = """
-@job.worker(batch=4, processes=2, lease=10, start="spawn", version="1")
+@job.worker(batch=4, processes=2, lease=10, start="spawn")
 def work(batch):
     while 20 in batch and not os.path.exists("worker-killed"):
         with open("waiting", "w") as file:

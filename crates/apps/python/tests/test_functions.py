@@ -283,6 +283,20 @@ def test_without_a_source_file_a_literal_counts_and_a_computed_value_does_not() 
             run(rate)
 
 
+@pytest.mark.parametrize("order", [("file", "text"), ("text", "file")])
+def test_a_script_and_code_without_a_file_share_a_job_if_their_constants_are_equal(order: tuple[str, str]) -> None:
+    def run(form: str, rate: int) -> str:
+        source = f"import gossip_rs\nRATE = {rate}\ngossip_rs.Job('job').worker()(lambda item: item * RATE).run()"
+        Path("main.py").write_text(source)
+        command = [sys.executable, *(["main.py"] if form == "file" else ["-c", source])]
+        return subprocess.run(command, env=script_environment(), capture_output=True, text=True, check=False).stderr
+
+    first, second = order
+    gossip_rs.Job.create("job", items=range(1))
+    assert "Error" not in run(first, 2) + run(second, 2)
+    assert "different function" in run(second, 3)
+
+
 def test_a_stored_error_has_no_password() -> None:
     def connect(user: str, login: str) -> None:
         raise ConnectionError(f"no route to postgres://{user}:{login}@db")

@@ -42,7 +42,7 @@ pub struct Work {
     /// To accept items that another command has finished, add a --label with its name or hash
     #[arg(long, value_name = "TEXT")]
     pub label: Vec<OsString>,
-    /// Jobs only: store this text beside the label. Workers do not compare it
+    /// Jobs only: store this text beside the label. A worker whose first label is this text accepts the items too
     #[arg(long, requires = "label", value_name = "TEXT")]
     pub label_note: Option<String>,
     /// Jobs only: print each line of output at once, also from a try that fails later

@@ -29,7 +29,7 @@ pub struct Usage {
     /// Where the results are. `None` if they may be in several folders, or if a worker of version 0.3 has not said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Destination>,
-    /// Details of the command that workers do not compare. Versions up to 0.4 ignore them.
+    /// Details of the command, or another label under which it is accepted. Versions up to 0.4 ignore them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
     /// Whether the items that it has finished keep other commands from continuing the job.

@@ -92,7 +92,8 @@ impl Details {
             parts.push(format!("\n{}", cause_table(&groups)));
         }
 
-        let finisher = |usage: &Usage| json!({ "command": usage.command, "hash": usage.hash_text() });
+        let finisher =
+            |usage: &Usage| json!({ "command": usage.command, "hash": usage.hash_text(), "label_note": usage.note });
         let json = json!({
             "finished_by": self.finishers.iter().map(finisher).collect::<Value>(),
             "command": usage.map(|usage| &usage.command), "started_ms": usage.map(|usage| usage.started_ms),

@@ -1,5 +1,6 @@
 //! Keeps the items that one command has finished from counting as the work of another.
 
+use std::ffi::OsString;
 use std::slice;
 
 use gossip_client::LeaseGuard;
@@ -29,10 +30,11 @@ pub(super) fn usage(args: &Work) -> Usage {
 
 /// Whether the items that `other` has finished count as this worker's.
 fn accepts(args: &Work, other: &Usage) -> bool {
-    if args.label.is_empty() {
-        return other.hash == Usage::hash_of(&args.command);
-    }
-    args.label.iter().any(|label| other.hash == Usage::hash_of(slice::from_ref(label)) || *label == *other.hash_text())
+    let Some(own_label) = args.label.first() else { return other.hash == Usage::hash_of(&args.command) };
+    let names_other =
+        |label: &OsString| other.hash == Usage::hash_of(slice::from_ref(label)) || *label == *other.hash_text();
+    let is_named_by_other = other.note.as_deref().is_some_and(|note| own_label == note);
+    args.label.iter().any(names_other) || is_named_by_other
 }
 
 /// Runs before the first claim.
