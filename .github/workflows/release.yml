@@ -11,8 +11,8 @@ jobs:
     strategy:
       matrix:
         include:
-          - { architecture: x86_64, runner: ubuntu-24.04 }
-          - { architecture: aarch64, runner: ubuntu-24.04-arm }
+          - { architecture: x86_64, runner: ubuntu-26.04 }
+          - { architecture: aarch64, runner: ubuntu-26.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
@@ -25,6 +25,9 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
       - run: tools/ci check-tag "$GITHUB_REF_NAME"
+      # A sign-off passes without the database of advisories, but a release must not.
+      - if: matrix.architecture == 'x86_64'
+        run: tools/ci-install cargo-deny && tools/lint advisories
       - run: make dist ARGS=${{ matrix.architecture }}
       - run: make test-dist
       - if: matrix.architecture == 'x86_64'
@@ -40,7 +43,7 @@ jobs:
 
   signoff:
     needs: packages
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     # GitHub's limit is 360.
     timeout-minutes: 350
     steps:
@@ -53,7 +56,6 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
       - run: tools/ci-install test-all maelstrom
-      - run: tools/lint advisories
       - uses: actions/download-artifact@v8
         with:
           name: packages-x86_64
@@ -75,7 +77,7 @@ jobs:
 
   publish:
     needs: signoff
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 30
     permissions:
       contents: write

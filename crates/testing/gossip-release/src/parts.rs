@@ -27,6 +27,7 @@ pub(crate) fn run(part: Part, record: &mut Record<'_>) -> Result<()> {
     match part {
         Part::Test => checks::test(record),
         Part::Compatibility => checks::compatibility(record),
+        Part::Advisories => checks::advisories(record),
         Part::Simulation => simulation::run(record),
         Part::Local => local::run(record),
         Part::Mutants => mutants::local(record),

@@ -40,6 +40,7 @@ pub(crate) struct BadInput(pub(crate) String);
 pub(crate) enum Part {
     Test,
     Compatibility,
+    Advisories,
     Simulation,
     Local,
     Mutants,
@@ -56,8 +57,9 @@ impl Part {
     /// The parts that run real nodes.
     pub(crate) const WITH_CLUSTER: [Part; 2] = [Part::Local, Part::Jepsen];
 
-    /// In the order in which they run. Jepsen's acceptance runs come first.
-    pub(crate) const ALL: [Part; 12] = [
+    /// In the order in which they run. Jepsen's acceptance runs are the first long tests.
+    pub(crate) const ALL: [Part; 13] = [
+        Part::Advisories,
         Part::Jepsen,
         Part::Local,
         Part::Simulation,
@@ -76,6 +78,7 @@ impl Part {
         match self {
             Part::Test => "test",
             Part::Compatibility => "compatibility",
+            Part::Advisories => "advisories",
             Part::Simulation => "simulation",
             Part::Local => "local",
             Part::Mutants => "mutants",
@@ -199,13 +202,13 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// The parts that run if none is named. A sign-off requires all of its own.
+    /// The parts that run if none is named. A sign-off requires all of its own, except `Advisories`.
     pub(crate) fn parts(self) -> impl Iterator<Item = Part> {
         Part::ALL.into_iter().filter(move |part| match part {
             Part::Jepsen | Part::Local | Part::Simulation | Part::JepsenMutants | Part::Maelstrom => true,
             Part::Mutants | Part::Compatibility => self != Purpose::Nightly,
             Part::Cost | Part::CargoMutants | Part::Soak | Part::Fuzz => self == Purpose::Weekly,
-            Part::Test => self == Purpose::Signoff,
+            Part::Test | Part::Advisories => self == Purpose::Signoff,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Runs `make test-all` and the compatibility checks.
+//! Runs `make test-all`, the compatibility checks and the search for known vulnerabilities.
 
 use std::time::Instant;
 
@@ -84,26 +84,33 @@ fn step_rows(steps: &[Step], command: &str) -> Vec<Row> {
 /// Compares the protobuf contract and the client's API with the last release.
 pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
     for check in plan::COMPATIBILITY_CHECKS.into_iter().take_while(|_| !process::is_interrupted()) {
-        let started = Instant::now();
-        let log = format!("compatibility-{check}.log");
-        let mut command = process::command("tools/lint");
-        command.arg(check);
-        let exit = process::run_logged(command, &record.new_path(&log)?)?;
-
-        let (verdict, note) = match exit.0 {
-            Some(0) => (Verdict::Test(Validity::True), String::new()),
-            Some(127) => {
-                (Verdict::Skipped, format!("the check's tool or the last release's commit is missing; see {log}"))
-            }
-            // The linters' exit code for a breaking change.
-            Some(100) => (Verdict::Test(Validity::False), format!("{exit}; see {log}")),
-            _ => (Verdict::Test(exit.status()), format!("{exit}; see {log}")),
-        };
-        record.add(Row {
-            seconds: Some(started.elapsed().as_secs()),
-            command: format!("tools/lint {check}"),
-            ..Row::new(Part::Compatibility, check, verdict, note)
-        })?;
+        lint(record, Part::Compatibility, check)?;
     }
     Ok(())
+}
+
+/// Looks up the dependencies in the database of advisories.
+pub(super) fn advisories(record: &mut Record<'_>) -> Result<()> {
+    lint(record, Part::Advisories, "advisories")
+}
+
+fn lint(record: &mut Record<'_>, part: Part, check: &str) -> Result<()> {
+    let started = Instant::now();
+    let log = format!("lint-{check}.log");
+    let mut command = process::command("tools/lint");
+    command.arg(check);
+    let exit = process::run_logged(command, &record.new_path(&log)?)?;
+
+    let (verdict, note) = match exit.0 {
+        Some(0) => (Verdict::Test(Validity::True), String::new()),
+        Some(127) => (Verdict::Skipped, format!("the check's tool or data is missing; see {log}")),
+        // The exit code of buf and cargo-semver-checks for a breaking change.
+        Some(100) => (Verdict::Test(Validity::False), format!("{exit}; see {log}")),
+        _ => (Verdict::Test(exit.status()), format!("{exit}; see {log}")),
+    };
+    record.add(Row {
+        seconds: Some(started.elapsed().as_secs()),
+        command: format!("tools/lint {check}"),
+        ..Row::new(part, check, verdict, note)
+    })
 }

@@ -22,7 +22,8 @@ pub(super) fn find(rows: &[Row], facts: &Facts) -> Result<Vec<String>> {
         gaps.push("the parts local and jepsen did not test one archive from `make dist`".into());
     }
 
-    for part in Purpose::Signoff.parts() {
+    // The advisories need the internet. Without them, the document lists that part as not tested.
+    for part in Purpose::Signoff.parts().filter(|part| *part != Part::Advisories) {
         let mut add = |text: String| gaps.push(format!("part {}: {text}", part.name()));
         let of_part = rows.iter().filter(|row| row.part == part);
         let (skipped, ran): (Vec<&Row>, Vec<&Row>) = of_part.partition(|row| row.verdict == Verdict::Skipped);
@@ -74,7 +75,9 @@ fn missing_runs(part: Part, rows: &[&Row]) -> Result<Vec<(&'static str, Vec<Stri
     };
 
     Ok(match part {
-        Part::Test | Part::Maelstrom | Part::CargoMutants | Part::Soak | Part::Fuzz | Part::Cost => Vec::new(),
+        Part::Test | Part::Advisories | Part::Maelstrom | Part::CargoMutants | Part::Soak | Part::Fuzz | Part::Cost => {
+            Vec::new()
+        }
         Part::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
         Part::Simulation => vec![
             ("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into())),

@@ -57,6 +57,7 @@ fn passed() -> Checkout {
     ] {
         names.iter().for_each(|name| add(part, *name, "valid"));
     }
+    add("advisories", "advisories", "skipped");
     mutants::ALL.iter().for_each(|bug| add("mutants", bug.name, "caught"));
     checkout.write("all/rows.tsv", &rows);
     checkout
@@ -79,7 +80,7 @@ fn a_sign_off_with_every_run_is_valid() {
         "| Linearizability (L) | PASS | * | stale-read |",
         "| Exactly-once commit (S9) | PASS | * | scan-resumes-one-key-late |",
         "- caught: jepsen-mutants, fences:fence-unchecked: * (repeated after an unknown verdict (starved); *",
-        "- These parts: cost, cargo-mutants, soak, fuzz.",
+        "- These parts: advisories, cost, cargo-mutants, soak, fuzz.",
         "| java in control | openjdk 21.0 |",
         "| test | 1 PASS | not measured |",
         "| LockService/Lock | 4 | - |",
@@ -139,6 +140,7 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/sim-client/d", 2, "- part simulation: 1 sweeps without a run: sim-client"),
         (r"/^ended/d", 2, "- edited: nightly did not finish there"),
         (r"/^test/s/valid/valld/", 2, "- UNKNOWN: test, make test"),
+        (r"/^advisories/s/skipped/INVALID/", 1, "- FAIL: advisories, advisories"),
         (r"/^test/s/valid/INVALID/", 1, "- FAIL: test, make test"),
         (r"/^mutants\tstale-read/s/caught/unproven/", 2, "- unproven: mutants, stale-read"),
         (r"/^mutants\tstale-read/s/caught/MISSED/;/level 3/d", 1, "- MISSED: mutants, stale-read"),

@@ -186,6 +186,16 @@ fn the_compatibility_part_has_the_verdict_of_each_check() {
 }
 
 #[test]
+fn an_advisory_fails_and_a_missing_database_skips_the_check() {
+    let checkout = Checkout::new();
+    for (fetch, check, code, verdict) in [(0, 0, 0, "valid"), (0, 1, 1, "INVALID"), (1, 1, 2, "skipped")] {
+        checkout.script("path/cargo-deny", &format!("[[ $1 != fetch ]] || exit {fetch}; exit {check}"));
+        checkout.expect(code, "tools/nightly advisories");
+        checkout.assert_row(&format!("advisories|advisories|*|{verdict}|*|tools/lint advisories"));
+    }
+}
+
+#[test]
 fn only_the_nightly_searches_for_new_seeds() {
     let checkout = with_steps(r#"step search test -z "${SEARCH_SEEDS-}""#);
     checkout.expect(1, "tools/nightly test");
