@@ -49,7 +49,8 @@ runs:
       run: |
         cd "$GITHUB_ACTION_PATH"
         digest=$(find Cargo.lock Cargo.toml crates -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c 1-32)
-        echo "digest=$digest" >> "$GITHUB_OUTPUT"
+        # A program that was built on a newer runner image may not start on an older one.
+        echo "digest=${ImageOS-}$digest" >> "$GITHUB_OUTPUT"
     - id: cache
       if: inputs.program == '' && inputs.archive-url == ''
       uses: actions/cache/restore@v6

@@ -1,5 +1,5 @@
 # The product's image. The build context is an unpacked archive from `make dist`.
-ARG BASE=debian:bookworm-slim
+ARG BASE=debian:trixie-slim
 FROM ${BASE}
 
 # The Helm chart calls the Kubernetes API with openssl.

@@ -83,7 +83,7 @@ WHEEL
 
 # pack_image TREE ARCHITECTURE
 pack_image() {
-    docker build --file packaging/Dockerfile --build-arg "BASE=${GOSSIP_IMAGE_BASE:-debian:bookworm-slim}" \
+    docker build --file packaging/Dockerfile --build-arg "BASE=${GOSSIP_IMAGE_BASE:-debian:trixie-slim}" \
         --label "org.opencontainers.image.version=$version" --tag "gossip-rs:$version" "$1"
     docker save "gossip-rs:$version" | gzip --fast --no-name >"$out/gossip-rs-$version-$2-image.tar.gz"
 }

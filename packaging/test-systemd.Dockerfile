@@ -1,5 +1,5 @@
 # An empty machine with systemd and SSH, for test-systemd.sh.
-ARG BASE=debian:bookworm-slim
+ARG BASE=debian:trixie-slim
 FROM ${BASE}
 
 ENV container=docker DEBIAN_FRONTEND=noninteractive

@@ -15,7 +15,7 @@ permissions:
 
 jobs:
   night:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 240
     env:
       NIGHTLY_SEED: ${{ inputs.seed }}

@@ -14,7 +14,7 @@ concurrency:
 jobs:
   # Everything that uses the debug build. `make test-all` includes `make check` and `make lint`.
   test:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
@@ -38,7 +38,7 @@ jobs:
 
   # Everything that uses the release build.
   faults:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7

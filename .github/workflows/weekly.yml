@@ -15,7 +15,7 @@ permissions:
 
 jobs:
   seed:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 5
     outputs:
       seed: ${{ steps.draw.outputs.seed }}
@@ -28,7 +28,7 @@ jobs:
 
   checks:
     needs: seed
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 180
     env:
       NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
@@ -42,7 +42,7 @@ jobs:
         run: tools/ci state-machine
 
   each-crate:
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
@@ -52,7 +52,7 @@ jobs:
   part:
     needs: seed
     name: ${{ matrix.name }}
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: ${{ matrix.minutes }}
     strategy:
       # The parts are independent.

@@ -60,7 +60,7 @@ provide() {
         lein) have lein || apt_install leiningen ;;
         npm | shellcheck | sqlite3) have "$1" || apt_install "$1" ;;
         # mypy must find the types of the tests' libraries, so they share a venv.
-        pytest | ruff) has_python_tools || python_tools lint ruff==0.17.8 mypy==2.5.0 pytest==9.2.0 cloudpickle==3.1.3 numpy==2.6.0 ;;
+        pytest | ruff) has_python_tools || python_tools lint ruff==0.17.9 mypy==2.5.0 pytest==9.2.0 cloudpickle==3.1.3 numpy==2.6.0 ;;
         rustfmt) cargo fmt --version >/dev/null 2>&1 || rustup_add component rustfmt ;;
         *-unknown-*) [[ -d $(rustc --print sysroot)/lib/rustlib/$1 ]] || rustup_add target "$1" ;;
         *) have "$1" ;;

@@ -12,11 +12,8 @@ runs:
         python-version-file: .python-version
     - uses: actions/setup-go@v7
       with:
-        go-version-file: crates/gossip-proto/examples/go/go.mod
+        go-version: "1.27"
         cache: false
     - uses: actions/setup-node@v7
       with:
         node-version: "26"
-    - name: Use the runner's newest GCC, because its default one rejects -std=c23
-      shell: bash
-      run: echo CC=gcc-14 >>"$GITHUB_ENV"
