@@ -3,7 +3,7 @@
 name: gossip-rs-example
 
 x-node: &node
-  image: ${GOSSIP_IMAGE:-gossip-rs:0.7.0}
+  image: ${GOSSIP_IMAGE:-gossip-rs:0.8.0}
   pull_policy: never
   restart: unless-stopped
   read_only: true
