@@ -5,7 +5,7 @@ use super::{Grouped, Report, best_evidence, ignored};
 use crate::item::REDACTED;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use maud::{Markup, html};
+use maud::{Html, html};
 use sha2::{Digest, Sha256};
 use std::io::{self, Write};
 
@@ -50,7 +50,7 @@ impl Report {
         writeln!(out, "<script>{SCRIPT}</script>\n</html>")
     }
 
-    fn secret_section(&self, group: &[Grouped<'_>]) -> Markup {
+    fn secret_section(&self, group: &[Grouped<'_>]) -> Html {
         let rule = &group[0].found.rule;
         let description = self.rules.get(rule).map_or("", |rule| &rule.description);
         html! {
@@ -61,7 +61,7 @@ impl Report {
         }
     }
 
-    fn unscanned_section(&self) -> Markup {
+    fn unscanned_section(&self) -> Html {
         html! {
             section id="unscanned" {
                 h2 { "Not scanned" }
@@ -75,7 +75,7 @@ impl Report {
     }
 }
 
-fn location_item(finding: &Grouped<'_>) -> Markup {
+fn location_item(finding: &Grouped<'_>) -> Html {
     let found = finding.found;
     let context = found.context.as_deref().unwrap_or_default();
     let secret = found.text.as_ref().map_or(REDACTED, |text| &text.secret);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_common::job::{CauseGroup, item_numbers, unix_ms};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format;
 use crate::status::detail::ShardRow;
@@ -16,7 +16,7 @@ const MAX_STDERR_CHARS: usize = 2_000;
 /// A cause lists this many of its items at first.
 pub(super) const VISIBLE_NAMES: usize = 5;
 
-pub(super) fn command(run: &RunReport) -> Markup {
+pub(super) fn command(run: &RunReport) -> Html {
     let timeline = &run.timeline;
     html! {
         @if let (Some(usage), Some(started), Some(duration)) = (&timeline.usage, timeline.started(), timeline.duration(run.workers > 0)) {
@@ -29,7 +29,7 @@ pub(super) fn command(run: &RunReport) -> Markup {
     }
 }
 
-pub(super) fn running_table(rows: &[ShardRow], deadline_label: &str) -> Markup {
+pub(super) fn running_table(rows: &[ShardRow], deadline_label: &str) -> Html {
     html! {
         table.card {
             thead { tr {
@@ -41,7 +41,7 @@ pub(super) fn running_table(rows: &[ShardRow], deadline_label: &str) -> Markup {
     }
 }
 
-fn running_row(row: &ShardRow, deadline_label: &str) -> Option<Markup> {
+fn running_row(row: &ShardRow, deadline_label: &str) -> Option<Html> {
     let (lease, items) = row.lease.as_ref().zip(row.items.as_ref())?;
     let running = items.running(lease.worker.as_str());
     let name =
@@ -64,7 +64,7 @@ fn running_row(row: &ShardRow, deadline_label: &str) -> Option<Markup> {
 }
 
 /// Each group lists up to `names` of its items, and shows the stderr of the first.
-pub(super) fn cause_table(groups: &[CauseGroup], names: usize) -> Markup {
+pub(super) fn cause_table(groups: &[CauseGroup], names: usize) -> Html {
     html! {
         table.card {
             thead { tr { th { "Items" } th { "Reason" } } }

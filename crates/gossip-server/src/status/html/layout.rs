@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use gossip_core::coordination::{RunId, TenantId};
 use hyper::{StatusCode, Uri};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use sha2::{Digest, Sha256};
 
 use crate::status::cluster::ClusterView;
@@ -68,7 +68,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Wraps the content of a page.
-    pub(super) fn page(&self, title: &str, cluster: &ClusterView, content: Markup) -> String {
+    pub(super) fn page(&self, title: &str, cluster: &ClusterView, content: Html) -> String {
         let content = html! {
             @if !cluster.status.ready {
                 p.banner role="alert" {
@@ -89,7 +89,7 @@ impl<'a> Layout<'a> {
         self.document(title, Some(&cluster.name), true, content)
     }
 
-    fn document(&self, title: &str, node: Option<&str>, can_refresh: bool, content: Markup) -> String {
+    fn document(&self, title: &str, node: Option<&str>, can_refresh: bool, content: Html) -> String {
         let is_paused = self.parameter("refresh") == Some("off");
         let document = html! {
             (DOCTYPE)
@@ -99,7 +99,7 @@ impl<'a> Layout<'a> {
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     @if can_refresh && !is_paused { meta http-equiv="refresh" content=(REFRESH_SECONDS); }
                     title { (title) " · gossip-rs" }
-                    style { (PreEscaped(STYLE)) }
+                    style { (Html::from_already_escaped_const(STYLE)) }
                 }
 
                 body {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossip_core::coordination::{RunStatus, TenantId};
 use gossip_core::gossip::membership::Status as Health;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::Layout;
 use super::{format, progress};
@@ -44,7 +44,7 @@ pub(in crate::status) fn overview(
     layout.page(&cluster.name, cluster, content)
 }
 
-fn problems(layout: &Layout<'_>, cluster: &ClusterView, runs: &[&RunReport]) -> Markup {
+fn problems(layout: &Layout<'_>, cluster: &ClusterView, runs: &[&RunReport]) -> Html {
     let absent: Vec<_> = cluster.members.iter().filter(|row| row.health != Some(Health::Alive)).collect();
     let expiry = cluster.certificate.filter(|left| *left < EXPIRY_WARNING);
     let mut of_runs: Vec<_> = runs.iter().flat_map(|run| run.problems().map(move |problem| (*run, problem))).collect();
@@ -92,7 +92,7 @@ fn problems(layout: &Layout<'_>, cluster: &ClusterView, runs: &[&RunReport]) -> 
     }
 }
 
-fn run_list(layout: &Layout<'_>, runs: &[&RunReport], page: usize) -> Markup {
+fn run_list(layout: &Layout<'_>, runs: &[&RunReport], page: usize) -> Html {
     let pages = runs.len().div_ceil(RUNS_PER_PAGE).max(1);
     let page = page.min(pages);
     let active = runs.iter().filter(|run| run.status == RunStatus::Active).count();
@@ -117,7 +117,7 @@ fn run_list(layout: &Layout<'_>, runs: &[&RunReport], page: usize) -> Markup {
     }
 }
 
-fn run_row(layout: &Layout<'_>, run: &RunReport) -> Markup {
+fn run_row(layout: &Layout<'_>, run: &RunReport) -> Html {
     let parked = run.progress[Phase::Parked];
     let not_run = run.progress[Phase::NotRun];
     let skipped = run.progress[Phase::Skipped];
@@ -146,7 +146,7 @@ fn run_row(layout: &Layout<'_>, run: &RunReport) -> Markup {
     }
 }
 
-fn health(row: &MemberRow) -> Markup {
+fn health(row: &MemberRow) -> Html {
     let (colour, text) = match row.health {
         Some(Health::Alive) => ("done", "alive"),
         Some(Health::Suspect) => ("stuck", "suspect"),
@@ -157,7 +157,7 @@ fn health(row: &MemberRow) -> Markup {
     html! { span.badge.(colour) { (text) } }
 }
 
-fn members(cluster: &ClusterView) -> Markup {
+fn members(cluster: &ClusterView) -> Html {
     let optional = |value: Option<u64>| value.map_or_else(|| "–".into(), format::number);
     html! {
         section #members {

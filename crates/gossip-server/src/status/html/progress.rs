@@ -1,7 +1,7 @@
 //! Renders a run's progress and problems, for both the overview and the run's page.
 
 use gossip_core::coordination::RunStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format;
 use crate::status::phase::{Phase, STUCK_AFTER, Tally};
@@ -68,7 +68,7 @@ pub(super) fn percent(run: &RunReport) -> String {
     format::percent(achieved(run), run.progress.total())
 }
 
-pub(super) fn badge(run: &RunReport) -> Markup {
+pub(super) fn badge(run: &RunReport) -> Html {
     let colour = match run.status {
         RunStatus::Open => "waiting",
         RunStatus::Active => "leased",
@@ -92,7 +92,7 @@ pub(super) fn badge(run: &RunReport) -> Markup {
     }
 }
 
-pub(super) fn bar(run: &RunReport) -> Markup {
+pub(super) fn bar(run: &RunReport) -> Html {
     let total = run.progress.total() as f64;
     let mut end = 0.0;
     let mut segments = Vec::new();
@@ -110,7 +110,7 @@ pub(super) fn bar(run: &RunReport) -> Markup {
 }
 
 /// One line of the list of problems. `subject` identifies the run, unless the page is about that run.
-pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Markup {
+pub(super) fn problem(run: &RunReport, problem: Problem, subject: Html) -> Html {
     let (colour, title, text) = match problem {
         Problem::Parked(count) if run.job.is_some() => {
             ("parked", "failed", format!("{} failed", format::count(count, "item")))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossip_common::job::item_numbers;
 use gossip_core::coordination::RunStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::Layout;
 use super::{format, job, progress};
@@ -47,7 +47,7 @@ pub(in crate::status) fn run(layout: &Layout<'_>, cluster: &ClusterView, detail:
     layout.page(&format!("{} {}", run.name, progress::percent(run)), cluster, content)
 }
 
-fn summary(run: &RunReport) -> Markup {
+fn summary(run: &RunReport) -> Html {
     let unknown = || "–".to_owned();
     html! {
         div.card.padded {
@@ -72,10 +72,10 @@ fn summary(run: &RunReport) -> Markup {
     }
 }
 
-fn problems(layout: &Layout<'_>, detail: &RunDetail, fence_offset: u64) -> Markup {
+fn problems(layout: &Layout<'_>, detail: &RunDetail, fence_offset: u64) -> Html {
     let run = &detail.report;
     let shows_all = layout.parameter("problems") == Some("all");
-    let table = |table: &Table, render: &dyn Fn(&[ShardRow]) -> Markup| {
+    let table = |table: &Table, render: &dyn Fn(&[ShardRow]) -> Html| {
         if shows_all || table.rows.len() <= VISIBLE_PROBLEMS {
             return html! { (render(&table.rows)) (omitted(run, table)) };
         }
@@ -120,7 +120,7 @@ fn problems(layout: &Layout<'_>, detail: &RunDetail, fence_offset: u64) -> Marku
     }
 }
 
-fn causes(layout: &Layout<'_>, detail: &RunDetail, shows_all: bool) -> Markup {
+fn causes(layout: &Layout<'_>, detail: &RunDetail, shows_all: bool) -> Html {
     let run = &detail.report;
     let (rows, names) = if shows_all { (MAX_ROWS, usize::MAX) } else { (VISIBLE_PROBLEMS, job::VISIBLE_NAMES) };
     let groups = &detail.causes[..detail.causes.len().min(rows)];
@@ -146,7 +146,7 @@ fn gossipctl(run: &RunReport) -> String {
     }
 }
 
-fn parked_hint(run: &RunReport) -> Markup {
+fn parked_hint(run: &RunReport) -> Html {
     html! {
         p.note {
             @if run.job.is_some() {
@@ -159,7 +159,7 @@ fn parked_hint(run: &RunReport) -> Markup {
     }
 }
 
-fn omitted(run: &RunReport, table: &Table) -> Markup {
+fn omitted(run: &RunReport, table: &Table) -> Html {
     let omitted = table.total - table.rows.len() as u64;
     html! {
         @if omitted > 0 {
@@ -168,7 +168,7 @@ fn omitted(run: &RunReport, table: &Table) -> Markup {
     }
 }
 
-fn parked_table(rows: &[ShardRow]) -> Markup {
+fn parked_table(rows: &[ShardRow]) -> Html {
     html! {
         table.card {
             thead { tr { th { "Shard" } th { "Range" } th { "Cursor" } th { "Reason" } } }
@@ -186,7 +186,7 @@ fn parked_table(rows: &[ShardRow]) -> Markup {
 }
 
 /// Shows the fences that commands see.
-fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str, fence_offset: u64) -> Markup {
+fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str, fence_offset: u64) -> Html {
     if run.job.is_some() {
         return job::running_table(rows, deadline_label);
     }
@@ -229,7 +229,7 @@ fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str, fence_o
 }
 
 /// Two table cells: the shard's range, and how much of it is processed.
-fn position_cells(row: &ShardRow) -> Markup {
+fn position_cells(row: &ShardRow) -> Html {
     let key = |key: &[u8]| html! { bdi { (format::key(key)) } };
     html! {
         td.key data-label="Range" { (key(&row.range.start)) span.muted { ".." } (key(&row.range.end)) }
@@ -237,7 +237,7 @@ fn position_cells(row: &ShardRow) -> Markup {
     }
 }
 
-fn key_space(detail: &RunDetail) -> Markup {
+fn key_space(detail: &RunDetail) -> Html {
     let run = &detail.report;
     let cells = detail.cells.len() as u64;
     let total = run.progress.total();

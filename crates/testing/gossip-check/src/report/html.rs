@@ -261,5 +261,5 @@ fn nanos(ns: i64) -> f64 {
 }
 
 fn escape(text: &str) -> String {
-    maud::Render::render(text).into_string()
+    maud::html! { (text) }.into_string()
 }

@@ -12,7 +12,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use clap::Args;
 use gossip_check::report::{stdout, url_path};
-use maud::{Markup, html};
+use maud::html;
 
 use super::signals::stop_signal;
 use super::{print_outcome, refuse};
@@ -109,7 +109,7 @@ fn row(run: &Path, path: &str) -> Option<String> {
     Some(row.into_string() + "\n")
 }
 
-fn link(path: &str, text: &str) -> Markup {
+fn link(path: &str, text: &str) -> maud::Html {
     html! { a href={ "/" (url_path(path)) } { (text) } }
 }
 
