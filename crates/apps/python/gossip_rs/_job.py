@@ -255,7 +255,8 @@ class Worker[Function: Callable[..., Any]]:
 
         pool = Pool(handler, self._processes, self._start)
         code = pool.run([*_program.command(job._endpoints), *job._cluster_flags(), *arguments])
-        if code == _program.UNFINISHED and not pool.has_started_any:
+        # The other function may have started at the same time as this one.
+        if code == _program.UNFINISHED and not (pool.has_started_any and job.failed()):
             self._check_finishers(labels)
         if code != 0:
             raise self._failure(code)
@@ -271,7 +272,7 @@ class Worker[Function: Callable[..., Any]]:
         if others:
             hashes = " ".join(finisher["hash"] for finisher in finishers)
             raise Error(
-                f"{labels[0]} ran nothing, because a different function has finished items of {self.job.name}: "
+                f"{labels[0]} has stopped, because a different function has finished items of {self.job.name}: "
                 f'{", ".join(others)}. Job.reset() makes all items run again. To accept them, use version="{hashes}"'
             )
 

@@ -35,7 +35,7 @@ expected = [analyze(item) for item in range(60)]
 job = gossip_rs.Job.create("analyze", range(60), results="out")
 """
 
-# `python -c` begins the job, and a script or a notebook continues it.
+# A script begins the job, and a script or a notebook continues it.
 WORK = """
 @job.worker(batch=4, processes=2, lease=10, start="spawn")
 def work(batch):
@@ -65,7 +65,8 @@ def in_kernel(*cells: str) -> None:
 
 @pytest.mark.parametrize("run", [as_script, in_kernel])
 def test_results_equal_a_plain_loop_after_a_killed_worker_and_a_killed_process(run: Any) -> None:
-    with subprocess.Popen([sys.executable, "-c", DEFINITIONS + WORK], start_new_session=True) as first:
+    Path("first.py").write_text(DEFINITIONS + WORK)
+    with subprocess.Popen([sys.executable, "first.py"], start_new_session=True) as first:
         try:
             until(lambda: numbers("waiting"))
         finally:

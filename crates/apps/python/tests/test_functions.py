@@ -283,15 +283,30 @@ def test_without_a_source_file_a_literal_counts_and_a_computed_value_does_not() 
             run(rate)
 
 
-@pytest.mark.parametrize("order", [("file", "text"), ("text", "file")])
-def test_a_script_and_code_without_a_file_share_a_job_if_their_constants_are_equal(order: tuple[str, str]) -> None:
-    def run(form: str, rate: int) -> str:
-        source = f"import gossip_rs\nRATE = {rate}\ngossip_rs.Job('job').worker()(lambda item: item * RATE).run()"
-        Path("main.py").write_text(source)
-        command = [sys.executable, *(["main.py"] if form == "file" else ["-c", source])]
+# A notebook has no file, and keeps the text of each cell in `linecache`.
+AS_CELL = """
+import linecache
+source = open("main.py").read()
+linecache.cache["cell"] = (len(source), None, source.splitlines(True), "cell")
+exec(compile(source, "cell", "exec"))
+"""
+RATE_SCRIPT = """
+import gossip_rs
+RATE = {}
+@gossip_rs.Job("job").worker()
+def convert(item):
+    return item * RATE
+convert.run()
+"""
+
+
+@pytest.mark.parametrize(("first", "second"), [(["main.py"], ["-c", AS_CELL]), (["-c", AS_CELL], ["main.py"])])
+def test_a_script_and_a_notebook_share_a_job_if_their_constants_are_equal(first: list[str], second: list[str]) -> None:
+    def run(arguments: list[str], rate: int) -> str:
+        Path("main.py").write_text(RATE_SCRIPT.format(rate))
+        command = [sys.executable, *arguments]
         return subprocess.run(command, env=script_environment(), capture_output=True, text=True, check=False).stderr
 
-    first, second = order
     gossip_rs.Job.create("job", items=range(1))
     assert "Error" not in run(first, 2) + run(second, 2)
     assert "different function" in run(second, 3)
