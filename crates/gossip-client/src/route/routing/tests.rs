@@ -1,7 +1,8 @@
+use gossip_proto::errors::ErrorDetail;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
-use tonic::service::Routes;
+use tonic::service::{InterceptorLayer, Routes};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
@@ -17,12 +18,15 @@ fn started_routing(endpoints: &[String]) -> Arc<Routing> {
     routing
 }
 
-/// Starts a server behind a firewall, which delays each new connection. The connections that are open at a `reset`
-/// stay silent afterwards.
+/// Starts a server that rejects all requests, behind a firewall that delays each new connection. The connections that
+/// are open at a `reset` stay silent afterwards.
 async fn server_behind_firewall(delay: Duration, reset: Arc<Notify>) -> String {
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server_address = server.local_addr().unwrap();
-    tokio::spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(TcpIncoming::from(server)));
+    let rejection = InterceptorLayer::new(|_| Err(ErrorDetail::new("UNAUTHENTICATED", "test").into_status()));
+    tokio::spawn(
+        Server::builder().layer(rejection).add_routes(Routes::default()).serve_with_incoming(TcpIncoming::from(server)),
+    );
 
     let firewall = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = firewall.local_addr().unwrap().to_string();
