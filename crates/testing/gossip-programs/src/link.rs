@@ -257,9 +257,10 @@ async fn connection(near: TcpStream, target: String, mut rule: watch::Receiver<R
     tokio::select! {
         biased;
         () = hangs => std::future::pending().await,
+        // This precedes the pumps, or they could deliver the bytes that follow a gap.
+        () = data_loss.must_reset(rule) => { Counters::add(&counters.torn, 1); }
         () = &mut both => {}
         () = close.notified() => { Counters::add(&counters.torn, 1); }
-        () = data_loss.must_reset(rule) => { Counters::add(&counters.torn, 1); }
     }
 }
 
