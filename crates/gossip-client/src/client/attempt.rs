@@ -253,9 +253,11 @@ impl Client {
 
     /// Tells the router how an attempt has ended. `dequeued` is the latest time at which the node began to work on it.
     pub(crate) fn observe(&self, address: &str, dequeued: Instant, outcome: Outcome) {
-        // The outcomes of one chosen node say nothing about the others.
+        let routing = &self.shared.routing;
         if self.pinned.is_none() {
-            self.shared.routing.with_router(|router, now| router.observe(now, address, dequeued.min(now), outcome));
+            routing.with_router(|router, now| router.observe(now, address, dequeued.min(now), outcome));
+        } else if matches!(outcome, Outcome::Committed | Outcome::Served) {
+            routing.with_router(|router, _| router.served_pinned(address));
         }
     }
 

@@ -135,6 +135,14 @@ impl Router {
         }
     }
 
+    /// Records a success of a call that has chosen its own node. It says nothing about the leader, but it has used the
+    /// connection of the routed calls, which may have to be replaced later.
+    pub(crate) fn served_pinned(&mut self, address: &str) {
+        if let Some(record) = self.record_mut(address) {
+            record.has_responded = true;
+        }
+    }
+
     /// Records the outcome of a probe.
     pub(crate) fn probed(&mut self, now: Instant, address: &str, outcome: Probed) {
         let is_leader = self.leader.as_ref().is_some_and(|leader| leader.address == address);

@@ -23,7 +23,7 @@ pub(super) struct Record {
     pub(super) state: State,
     /// When the state began.
     pub(super) since: Instant,
-    /// Whether it was ever up.
+    /// Whether it has ever responded.
     pub(super) has_responded: bool,
     /// Whether an attempt has failed there during the present outage.
     pub(super) has_failed: bool,

@@ -548,3 +548,12 @@ mod members {
         assert_eq!(test.next_members_request(), (1_000, "a b c".into()));
     }
 }
+
+#[test]
+fn a_dead_connection_also_replaces_one_that_only_pinned_calls_have_used() {
+    let mut test = Test::led_by_a();
+    test.router.served_pinned("b");
+    test.router.reconnected(test.now, "a", true);
+    assert_eq!(test.actions(), [Action::Reconnect("b".into())]);
+    assert_eq!(test.call(), "a");
+}
