@@ -29,6 +29,9 @@ use crate::world::time::{Millis, NO_SKEW, NodeClock, TICK, is_paused, now, sleep
 /// How long a step waits for the cluster. Waiting delays the steps that end other faults.
 const STEP_TIMEOUT: Millis = 2_000;
 
+/// How long a leader waits for the target of a transfer to become healthy.
+const TARGET_WAIT: Millis = 1_500;
+
 /// The value of a step's record, or why the step had no effect.
 type Executed = Result<Value, &'static str>;
 
@@ -254,8 +257,11 @@ pub(crate) async fn terminate(hit: &[usize]) {
 /// A member that a running leader cannot reach.
 fn unreachable_follower() -> Option<usize> {
     let leader = nodes::leader().filter(|leader| !is_paused(*leader))?;
-    let is_cut_off = |node: usize| links::is_faulty(Host::Node(leader), Host::Node(node));
-    nodes::cluster().into_iter().find(|&node| !nodes::is_up(node) || is_paused(node) || is_cut_off(node))
+    nodes::cluster().into_iter().find(|node| !can_respond(*node, leader))
+}
+
+fn can_respond(node: usize, leader: usize) -> bool {
+    nodes::is_up(node) && !is_paused(node) && !links::is_faulty(Host::Node(leader), Host::Node(node))
 }
 
 /// Asks the leader once for a transfer. It rejects writes meanwhile, even if the transfer fails.
@@ -263,22 +269,28 @@ async fn request_transfer(client: Client, target: Option<usize>) {
     let Some(leader) = nodes::leader() else { return };
     let client = client.pinned(&nodes::address(leader));
 
-    let target = target.map(node_name);
+    let name = target.map(node_name);
 
-    let record_until_arrival = async {
+    let record_possible_starts = async {
         Incident::Transfer.record();
-        // A fault of the link may hold the request back.
+        let mut arrived = now();
         loop {
             sleep(TICK).await;
-            if links::is_faulty(Host::Operator, Host::Node(leader)) {
+            // A fault of the link may hold the request back, and the leader holds it until its target returns.
+            let is_delayed = links::is_faulty(Host::Operator, Host::Node(leader));
+            if is_delayed {
+                arrived = now();
+            }
+            let has_returned = target.is_some_and(|node| can_respond(node, leader));
+            if is_delayed || (has_returned && now() <= arrived + TARGET_WAIT) {
                 Incident::Transfer.record();
             }
         }
     };
     tokio::select! {
         biased;
-        () = record_until_arrival => {}
-        outcome = client.transfer_leader(target.as_deref()) => {
+        () = record_possible_starts => {}
+        outcome = client.transfer_leader(name.as_deref()) => {
             if outcome.is_err() {
                 Stress::FailingTransfers.count((nodes::leader() == Some(leader)).into());
                 rare::record(rare::FAILED_REQUEST, leader);

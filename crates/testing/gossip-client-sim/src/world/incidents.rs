@@ -15,7 +15,7 @@ pub(crate) enum Incident {
     DeadConnection(Host, Host),
     /// A connection between these hosts delivers nothing for this long.
     Stall(Host, Host, Millis),
-    /// A request for a leadership transfer is on its way to the leader.
+    /// A transfer of the leadership that was requested may begin now.
     Transfer,
 }
 
