@@ -3,7 +3,6 @@
   (:require
    [clojure.java.io :as io]
    [clojure.java.shell :as shell]
-   [clojure.java.shell :as shell]
    [clojure.string :as str]
    [clojure.test :refer [are deftest is]]
    [gossip-rs.cli :as cli]

@@ -2,7 +2,6 @@
   (:require
    [clojure.edn :as edn]
    [clojure.java.io :as io]
-   [clojure.java.io :as io]
    [clojure.test :refer [deftest is]]
    [gossip-rs.checker.guarantees :as guarantees]
    [gossip-rs.checker.knossos :as knossos]
