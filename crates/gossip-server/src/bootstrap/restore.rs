@@ -155,7 +155,9 @@ fn first_index(backup_index: u64, times: Option<u64>, now: SystemTime) -> Result
     let micros = u64::try_from(micros).ok().filter(|micros| *micros > backup_index.max(EARLIEST_TIME));
     micros.or(times.map(|times| backup_index.saturating_add(times * STEP))).ok_or_else(|| {
         Exit::Config(
-            "the new fences are derived from the system clock, which is not set or is behind the backup: correct it, or use --times".into(),
+            "the new fences are derived from the system clock, which is not set or is behind the backup's fences: \
+             correct it. If you cannot, or if the clock of a former leader was ahead, use --times"
+                .into(),
         )
     })
 }
