@@ -356,14 +356,16 @@
   (->DB hooks (atom {})))
 
 (defn restore!
-  "Replaces the cluster with a new one that starts from a backup file."
-  [test file]
+  "Replaces the cluster with a new one that starts from a backup file. `flags`
+  are further arguments of `gossip-worker restore`."
+  [test file flags]
   (let [data (node/path "restored")]
     (c/with-all-nodes test
       (db/kill! (:db test) test c/*host*)
       (c/su (c/upload (str file) (node/path "backup"))
             (c/exec (binary test c/*host*) :restore (node/path "backup")
-                    :--data data :--id c/*host* :--peers (founders test (:nodes test))))
+                    :--data data :--id c/*host* :--peers (founders test (:nodes test))
+                    flags))
       (set-state! test c/*host* :data data, :disk-env {}, :out? false
                   :joined? false, :peers nil))
     (start-cluster! test)))

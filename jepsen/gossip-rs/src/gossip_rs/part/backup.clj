@@ -16,6 +16,7 @@
    [gossip-rs.part :as part]
    [gossip-rs.part.leases :as leases]
    [gossip-rs.random :as random]
+   [gossip-rs.schedule :as schedule]
    [jepsen.generator :as gen]
    [jepsen.store :as store])
   (:import
@@ -50,6 +51,13 @@
         false
         (throw e)))))
 
+(defn- restore-flags
+  "A leader whose clock is ahead raises the fences above the true time. The
+  manual then asks for --times."
+  [test]
+  (when (some #(= :skew (:f %)) (schedule/steps test))
+    [:--times 1]))
+
 (defn- restore!
   "Records a lease from before the backup and one from after it, restores the
   cluster, and tries both there. It uses a tenant of its own, because the
@@ -82,7 +90,7 @@
             _        (io/copy (cluster/retry 30 #(download conn (cluster/leader test)))
                               file)
             late     (nth (iterate #(do (release %) (acquire)) early) 16)
-            _        (db/restore! test file)
+            _        (db/restore! test file (restore-flags test))
             found    (contents)
             renewed  (filterv (fn [{:keys [lease]}]
                                 (accepted?
